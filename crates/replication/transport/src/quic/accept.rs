@@ -10,6 +10,7 @@ use super::handshakes::{Handshakes, Source};
 use super::serve;
 use crate::wire::{BOOT_LEN, Kind};
 use quinn::{Connection, Endpoint, Incoming, RecvStream, SendStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// Accepts connections until the transport closes.
@@ -178,16 +179,21 @@ impl Inbound {
         match dial::dial(core, self.peer.id, &link.addresses()).await {
             Ok(found) => {
                 found.connection.close(codes::DONE, b"checked");
+                link.learn(None);
                 found.boot == self.boot
             }
-            // A process that is gone does not keep its connection alive.
-            Err(_) => match link.current() {
-                Some(known) if known.boot != self.boot => {
+            Err(_) => {
+                // A process that is gone does not keep its connection alive.
+                if let Some(known) = link.current().filter(|known| known.boot != self.boot) {
                     let wait = core.settings.idle_timeout;
-                    tokio::time::timeout(wait, known.connection.closed()).await.is_ok()
+                    if tokio::time::timeout(wait, known.connection.closed()).await.is_err() {
+                        return false;
+                    }
                 }
-                _ => true,
-            },
+                let remote = self.connection.remote_address();
+                link.learn(Some(SocketAddr::new(remote.ip().to_canonical(), remote.port())));
+                true
+            }
         }
     }
 }

@@ -2,7 +2,8 @@
 //! fails fast.
 //!
 //! One task for each link dials; others only read its state. When the peer connects to this node, it is known to be
-//! up, and the link dials at once.
+//! up, and the link dials at once. If nobody answers at its listed addresses, the link also dials the one from which it
+//! has connected, because DNS can lag behind a restarted pod.
 
 use super::codes;
 use super::core::{Core, JOIN_TIME, Peer, close_when_distrusted};
@@ -27,6 +28,8 @@ enum State {
 pub(super) struct Link {
     /// Never empty. The one that answered last is first.
     addresses: Mutex<Vec<SocketAddr>>,
+    /// See [`Link::learn`].
+    learned: Mutex<Option<SocketAddr>>,
     /// Cancelled when the peer is removed or moves to another address.
     pub(super) stop: CancellationToken,
     state: watch::Sender<State>,
@@ -45,6 +48,7 @@ impl Link {
         assert!(!addresses.is_empty(), "a peer has an address");
         Self {
             addresses: Mutex::new(addresses),
+            learned: Mutex::default(),
             stop,
             state: watch::Sender::new(State::Dialling),
             dial_now: Notify::new(),
@@ -60,10 +64,24 @@ impl Link {
         self.addresses.lock().clone()
     }
 
+    /// Sets the address of a peer that does not answer at a listed one. A peer that was never reached there has none: the
+    /// leader's first connection confirms the address for which a new node gets a certificate.
+    pub(super) fn learn(&self, address: Option<SocketAddr>) {
+        let was_reached = self.history.lock().connects > 0;
+        *self.learned.lock() = address.filter(|_| was_reached);
+    }
+
+    fn addresses_to_dial(&self) -> Vec<SocketAddr> {
+        let mut all = self.addresses();
+        all.extend(self.learned.lock().filter(|learned| !all.contains(learned)));
+        all
+    }
+
     /// Replaces the addresses if the one in use is among them. Returns whether it is.
     pub(super) fn update(&self, listed: &[SocketAddr]) -> bool {
+        let current = self.current().map(|admitted| admitted.address);
         let mut addresses = self.addresses.lock();
-        let used = addresses[0];
+        let used = current.filter(|current| listed.contains(current)).unwrap_or(addresses[0]);
         let is_listed = listed.contains(&used);
         if is_listed {
             listed.clone_into(&mut addresses);
@@ -150,7 +168,7 @@ async fn dial_when_silent(core: &Core, peer: &Peer, link: &Link, current: &Admit
         if acks() != seen {
             (seen, seen_at) = (acks(), Instant::now());
         } else if seen_at.elapsed() >= keep_alive * 2
-            && let Ok(next) = dial::dial_eagerly(core, peer.id, &link.addresses()).await
+            && let Ok(next) = dial::dial_eagerly(core, peer.id, &link.addresses_to_dial()).await
             && acks() == seen
         {
             return next;
@@ -173,7 +191,7 @@ async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
         link.state.send_replace(State::Dialling);
         let dialled = match replacement.take() {
             Some(admitted) => Ok(admitted),
-            None => dial::dial_eagerly(core, peer.id, &link.addresses()).await,
+            None => dial::dial_eagerly(core, peer.id, &link.addresses_to_dial()).await,
         };
         let why = match dialled {
             Ok(admitted) => {
@@ -187,7 +205,7 @@ async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
                     error = admitted.connection.closed() => error,
                     () = admitted.distrusted.cancelled() => {
                         drain(core, admitted.clone());
-                        replacement = dial::dial_eagerly(core, peer.id, &link.addresses()).await.ok();
+                        replacement = dial::dial_eagerly(core, peer.id, &link.addresses_to_dial()).await.ok();
                         continue;
                     }
                     next = dial_when_silent(core, peer, link, &admitted) => {

@@ -120,6 +120,61 @@ async fn peer_with_new_address_is_dialled_again() {
     ping(&one, 2).await;
 }
 
+/// Starts node 2 at a new address, from which it calls node 1.
+async fn call_from_elsewhere(
+    two: &holdfast_transport::Identity,
+    one: &QuicTransport,
+) -> Arc<QuicTransport> {
+    let moved = start(two);
+    introduce(&moved, NodeId(1), one.local_address());
+    ping(&moved, 1).await;
+    moved
+}
+
+#[tokio::test]
+async fn moved_peer_is_dialled_at_its_source_until_its_listed_address_answers() {
+    let authority = ClusterAuthority::generate("prod").unwrap();
+    let (one, two) = (start(&identity(&authority, 1, "prod")), identity(&authority, 2, "prod"));
+    let old = start(&two);
+    let listed = old.local_address();
+    introduce(&old, NodeId(1), one.local_address());
+    introduce(&one, NodeId(2), listed);
+    ping(&one, 2).await;
+    old.close().await;
+    let moved = call_from_elsewhere(&two, &one).await;
+    ping(&one, 2).await;
+
+    let socket = std::net::UdpSocket::bind(listed).unwrap();
+    let back = QuicTransport::over(&two, socket, Settings::default()).unwrap();
+    let echo = Arc::new(Echo::default());
+    back.serve(echo.clone());
+    introduce(&back, NodeId(1), one.local_address());
+    ping(&back, 1).await;
+    let reaches_listed = async {
+        while echo.handled.load(Ordering::SeqCst) == 0 {
+            drop(one.call(NodeId(2), Channel::Heartbeat, "ping".into(), DEADLINE).await);
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, reaches_listed).await.unwrap();
+    drop(moved);
+}
+
+#[tokio::test]
+async fn peer_that_never_answered_at_its_address_is_not_dialled_at_its_source() {
+    let authority = ClusterAuthority::generate("prod").unwrap();
+    let one = start(&identity(&authority, 1, "prod"));
+    let claimed = std::net::UdpSocket::bind(ANY_PORT).unwrap();
+    introduce(&one, NodeId(2), claimed.local_addr().unwrap());
+    let _moved = call_from_elsewhere(&identity(&authority, 2, "prod"), &one).await;
+    // This outlasts a dial that begins after the call.
+    let deadline = Instant::now() + Settings::default().dial_timeout * 2;
+    while Instant::now() < deadline {
+        assert_ne!(one.peer_state(NodeId(2)), Some(PeerState::Connected));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// A thief has copied the certificate and key of node 2.
 #[tokio::test]
 async fn copied_certificate_is_refused_while_the_node_runs() {
