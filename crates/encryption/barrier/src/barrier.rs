@@ -252,6 +252,7 @@ impl Barrier {
             sealed_by_hand,
             cluster: config.map(|config| (config.cluster, config.cluster_name)),
             repeated: false,
+            undelivered: false,
             nodes: Vec::new(),
         })
     }

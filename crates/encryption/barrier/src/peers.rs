@@ -183,6 +183,7 @@ impl Barrier {
                 sealed,
                 progress: 0,
                 threshold: config.active.shares.threshold(),
+                has_received: false,
             });
         }
         if !given.shares.iter().any(|share| share.covers(node)) {
@@ -214,7 +215,7 @@ impl Barrier {
                 None => drop(self.collect(missing, self.origin(node, None)).map_err(text)?),
             }
         }
-        Ok(NodeProgress { sealed, progress, threshold })
+        Ok(NodeProgress { sealed, progress, threshold, has_received: true })
     }
 
     async fn receive_shares(&self, from: NodeId, message: Shares) -> Result<Answer, String> {

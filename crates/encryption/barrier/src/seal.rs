@@ -208,6 +208,8 @@ pub struct SealStatus {
     pub sealed_by_hand: bool,
     /// The submitted share was here already, and does not count twice.
     pub repeated: bool,
+    /// The submitted share has reached no sealed node, and a node that may need it could not be asked.
+    pub undelivered: bool,
     /// What the other nodes did with the share. Only after a submission.
     pub nodes: Vec<NodeSeal>,
 }
@@ -230,6 +232,8 @@ pub struct NodeProgress {
     pub progress: u8,
     /// Shares needed.
     pub threshold: u8,
+    /// Whether it has just received shares. An unsealed node gets none to unseal.
+    pub has_received: bool,
 }
 
 /// Why nodes are sealed. It needs no keys, so a malicious member can falsify it.

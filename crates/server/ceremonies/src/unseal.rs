@@ -48,6 +48,10 @@ pub(crate) async fn unseal(
         let text = "this share had been given already, and counts once: another holder must give the next one";
         shown["warnings"] = json!([text]);
     }
+    if status.undelivered {
+        let text = "the share has reached no sealed node: this one is unsealed, and another does not answer; give it again when that node is back";
+        (shown["undelivered"], shown["warnings"]) = (true.into(), json!([text]));
+    }
     if fields.boolean("reset") == Some(true)
         && status.progress > 0
         && crate::recipients::initialized(core)?.is_named()
@@ -75,6 +79,7 @@ fn shown_nodes(barrier: &Barrier, status: SealStatus) -> Json {
             sealed: status.sealed,
             progress: status.progress,
             threshold: status.threshold,
+            has_received: false,
         }),
     };
     let mut nodes = status.nodes;

@@ -9,6 +9,7 @@
 pub(crate) mod period;
 
 use crate::barrier::Barrier;
+use crate::init::Initialized;
 use crate::open_keys::OpenKeys;
 use crate::peers::Change;
 use crate::seal::{NodeSeal, SealConfig, SealStatus, last_seal, seal_epoch};
@@ -161,6 +162,10 @@ impl Barrier {
             nodes = self.reach_sealed_nodes(&given, nodes).await;
         }
         let mut status = self.seal_status()?;
+        let has_received = |node: &NodeSeal| node.state.as_ref().is_ok_and(|it| it.has_received);
+        status.undelivered = !was_sealed
+            && !nodes.iter().any(has_received)
+            && nodes.iter().any(|node| node.state.is_err());
         (status.nodes, status.repeated) = (nodes, repeated);
         Ok(status)
     }
@@ -254,6 +259,18 @@ impl Barrier {
         let mut status = self.seal_status()?;
         status.nodes = nodes;
         Ok(status)
+    }
+
+    /// Unseals only this node, with the shares that it has just created. That proves nobody's custody.
+    pub fn open_after_init(&self, made: &Initialized) -> Result<(), UnsealError> {
+        let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
+        let mut collected = Collected::default();
+        for share in &made.shares {
+            collected.add(ValidShare::parse(&config, &share.to_hex())?, self.own_origin(None));
+        }
+        let (root_key, _) = collected.root_key(&config).ok_or(UnsealError::Damaged)??;
+        let keys = self.decrypt_keys(&*self.replica().view()?, &config, root_key)?;
+        Ok(self.open_without_shares(keys)?)
     }
 
     /// Returns the shares that unsealed this node.

@@ -78,6 +78,7 @@ async function act(action, kind, rest) {
   const text = (isComplete && KINDS[kind]?.done) || "Your approval is counted.";
   for (const folded of byId("unlocked").querySelectorAll("details")) folded.open = false;
   conclude(reply, { approve: text, start: text, cancel: "The ceremony is canceled.", withdraw: "Your approval is withdrawn." }[action]);
+  if (reply.result?.undelivered) say("bad", "Your approval has reached no sealed node. Tell your operator, and approve again when the node is back.")
   if (action === "withdraw" && reply.result?.nodes?.some((node) => node.error)) say("bad", "A node did not answer, and may still count your approval. Tell your operator.");
 }
 

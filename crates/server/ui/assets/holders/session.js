@@ -24,7 +24,7 @@ import { holderLine, recipient } from "./keys.js";
  *   root_token: { id: string, encrypted: string, expires: string } | null, outcomes?: Outcome[], proposals?: boolean }} Status
  * @typedef {{ sealed?: boolean, complete?: boolean, recovered?: boolean, keys?: string[], keys_base64?: string[],
  *   holders?: { name: string, needs_copy: boolean }[], encoded_token?: string, pgp_fingerprint?: string,
- *   nodes?: { node_id: number, error?: string }[] }} Result
+ *   nodes?: { node_id: number, error?: string }[], undelivered?: boolean }} Result
  * @typedef {{ status: Status, result: Result | null }} Reply
  */
 

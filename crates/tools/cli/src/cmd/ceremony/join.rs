@@ -109,7 +109,7 @@ impl JoinFlags {
             ("recover", Some((client, plan))) => {
                 return recover::approve(session, &client, &plan, &share).await;
             }
-            ("unseal", _) => unseal::submit(session, &share, false).await?,
+            ("unseal", _) => unseal::submit(session, &share).await?,
             ("generate-root", _) => generate_root::contribute(session, id, None, &share).await?,
             ("rekey", _) => rekey::contribute(session, id, &share).await?,
             ("verify-shares", _) => rekey::verify(session, id, &share).await?,

@@ -1,5 +1,6 @@
 //! `holdfast operator unseal`.
 
+use crate::cli::EXIT_REFUSED;
 use crate::cmd::ceremony::consent::name_cluster;
 use crate::cmd::ceremony::{channel::HolderChannel, link, named_holder::KeyFlags};
 use crate::failure::Failure;
@@ -26,6 +27,9 @@ pub(crate) struct Unseal {
     /// holder withdraws only their own approval.
     #[arg(long)]
     reset: bool,
+    /// Exit with 0 also if the share reaches no sealed node while a node does not answer.
+    #[arg(long, conflicts_with_all = ["key", "reset"])]
+    allow_undelivered: bool,
 }
 
 impl Unseal {
@@ -46,18 +50,36 @@ impl Unseal {
         }
         link::offer(session, "").await;
         let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
-        submit(session, &share, self.reset).await
+        let status = send(session, &share, self.reset).await?;
+        if self.allow_undelivered {
+            print(session, &status).await
+        } else {
+            show(session, &status).await
+        }
     }
 }
 
 /// Submits a share and shows what each node did with it.
-pub(crate) async fn submit(session: &Session, share: &str, reset: bool) -> Result<(), Failure> {
-    let body = json!({ "key": share, "reset": reset });
-    let response = session.call(Request::post("sys/unseal", body)).await?;
-    show(session, &response.body.unwrap_or_default()).await
+pub(crate) async fn submit(session: &Session, share: &str) -> Result<(), Failure> {
+    show(session, &send(session, share, false).await?).await
 }
 
+async fn send(session: &Session, share: &str, reset: bool) -> Result<Json, Failure> {
+    let body = json!({ "key": share, "reset": reset });
+    Ok(session.call(Request::post("sys/unseal", body)).await?.body.unwrap_or_default())
+}
+
+/// Vault's command is about the node that it calls, so it does not fail for another one.
 pub(crate) async fn show(session: &Session, status: &Json) -> Result<(), Failure> {
+    print(session, status).await?;
+    if status["undelivered"] == true && !session.is_vault() {
+        let hint = "Repeat this when the node is back, or with its own address. `operator unseal --allow-undelivered` accepts this result.";
+        return Err(Failure::new(EXIT_REFUSED, "the share was not delivered").with_hint(hint));
+    }
+    Ok(())
+}
+
+async fn print(session: &Session, status: &Json) -> Result<(), Failure> {
     if session.is_vault() {
         return vault::seal::status(session, status).await;
     }
