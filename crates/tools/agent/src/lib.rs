@@ -43,6 +43,7 @@ mod writer;
 pub use agent::agent;
 pub use auth::aws::aws_login;
 pub use auth::gcp::gcp_login;
+pub use auth::once::MachineLogin;
 #[cfg(feature = "fuzzing")]
 pub use broker::fuzz;
 pub use broker::{BrokerOptions, Credential, Protocol, broker};

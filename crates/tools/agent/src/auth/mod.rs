@@ -5,6 +5,7 @@ mod azure;
 mod envelope;
 pub(crate) mod gcp;
 mod keeper;
+pub(crate) mod once;
 mod sinks;
 
 use crate::config::{AutoAuth, Method};

@@ -84,6 +84,14 @@ pub(crate) enum TokenUse {
     Always,
 }
 
+/// Reads an `auto_auth` block that has only this `method`.
+pub(crate) fn method_alone(method: &serde_json::Value) -> Result<Option<AutoAuth>, ConfigError> {
+    let text = serde_json::json!({ "auto_auth": { "method": [method] } }).to_string();
+    let members =
+        holdfast_hcl::read_config(&text).map_err(|error| ConfigError(error.to_string()))?;
+    auth::read(&mut Block::root(members, Rc::default()))
+}
+
 impl Config {
     /// Reads files, and the files in directories.
     pub fn load(paths: &[PathBuf]) -> Result<Self, Error> {
