@@ -51,7 +51,7 @@ impl Rule {
 pub(crate) static RULES: &[Rule] = &[
     // Secrets managers.
     token("holdfast-token", "Holdfast token", &["hfs."], r"hfs\.[0-9A-Za-z]{49}\b").checked(has_holdfast_checksum),
-    token("holdfast-batch-token", "Holdfast batch token, join token or device code", &["hfb.", "hfd.", "hfj."], r"hf[bdj]\.[\w-]{40,}"),
+    token("holdfast-batch-token", "Holdfast batch token, join token or device code", &["hfb.", "hfd.", "hfj.", "hfk."], r"hf[bdjk]\.[\w-]{40,}"),
     token("vault-token", "Vault or OpenBao token", &["hvs.", "hvb.", "hvr."], r"hv[sbr]\.[\w-]{24,}"),
     token("vault-token-legacy", "Vault or OpenBao token", &["s.", "b.aaaa"], r"(?:s\.[0-9A-Za-z]{24}\b|b\.AAAA[\w-]{40,})").checked(is_random),
     token("doppler-token", "Doppler token", &["dp."], r"dp\.(?:ct|pt|st|sa|scim|audit)\.(?:[\w-]+\.)?[0-9A-Za-z]{40,44}\b"),
