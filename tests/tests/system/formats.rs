@@ -46,6 +46,7 @@ async fn record(fixture: &Path, format: u32) {
     let (mut cluster, shim) = (Cluster::configured(1), Shim::new());
     shim.shift_clock(200 * 86_400);
     cluster.node(1).variables.extend(shim.variables());
+    cluster.node(1).variables.push(("HOLDFAST_PEER_CA_KEY_FILE".into(), "certs/ca.key".into()));
     let mut cluster = cluster.made_ready().await;
     shim.shift_clock(0);
     let is_corrected =
@@ -59,6 +60,7 @@ async fn record(fixture: &Path, format: u32) {
         write.post("sys/mounts/keyed", json!({ "type": "kv" })).await.expect(status);
     }
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
+    cluster.root(1).write("sys/cluster/invite/first.example:8200", json!({})).await;
     cluster.wait_for_archive(1).await.expect("the archive");
     let key = HolderKey::generate();
     let holders = [format!("Ann={}", key.recipient().fingerprint())];
@@ -111,6 +113,10 @@ async fn data_of_every_format_reads_as_it_did() {
         let known: Known = serde_json::from_slice(&known).unwrap();
         let mut cluster = open(&fixture, &known).await;
         everything::verify(&cluster.root(1), &known.checks).await;
+        if format >= 22 {
+            // This reads the stored invitations.
+            cluster.root(1).write("sys/cluster/invite/second.example:8200", json!({})).await;
+        }
         if format >= 16 {
             restore_archive(&cluster).await;
         }

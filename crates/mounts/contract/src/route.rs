@@ -413,6 +413,12 @@ pub enum DiagnoseAction {
 pub enum MembersAction {
     /// A new machine joins.
     Join,
+    /// Invite the machine at one address, in place of the silent member there.
+    InviteAddress,
+    /// Show whom a cluster that forms itself waits for.
+    FormingStatus,
+    /// A listed node proves that it is empty, or collects its invitation.
+    Founder,
     /// List the members.
     Configuration,
     /// Show their health.

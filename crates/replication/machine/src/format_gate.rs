@@ -234,4 +234,7 @@ impl FormatGate {
 
     /// Users can be invited and offboarded, and can change their own password.
     pub const INVITATIONS: Self = Self::since(21);
+
+    /// A cluster serves no clients while its setup is pending, and an invitation can be bound to an address.
+    pub const SELF_FORMING: Self = Self::since(22);
 }

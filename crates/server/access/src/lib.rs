@@ -33,7 +33,7 @@ pub use routes::{
 pub use token::{
     Budget, Created, RestoredTokenSweep, Revoked, TOKEN_LEN, TokenRecord, authenticate,
     create_expiring_root_token, create_login_token, create_mount_root, create_namespace_root,
-    create_root_token, create_root_token_as, create_wrapping_token,
+    create_root_token, create_root_token_as, create_setup_token, create_wrapping_token,
     delete_marked as delete_marked_tokens, expire as expire_token, extend_restored_lease,
     find_wrapping_token, token_end_ms, wrapped_name,
 };

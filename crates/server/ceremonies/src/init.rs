@@ -9,7 +9,7 @@ use holdfast_barrier::{
     CommitError, Completed, FormatGate, InitError, InitOptions, Share, Txn, TxnError,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
-use holdfast_core::{Core, bootstrap, create_update, mount_retention};
+use holdfast_core::{Core, create_update, first_records, forming, mount_retention};
 use holdfast_membership::settings::display_name;
 use holdfast_membership::status::CLUSTER_ACTION_TIME;
 use holdfast_recipients::Recipient;
@@ -17,6 +17,7 @@ use holdfast_types::NamespaceId;
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
+const FORMS_ITSELF: &str = "this node has a bootstrap folder, so nobody can initialize it; `holdfast status` says what it waits for";
 const UNUSABLE_KEY: &str = "has a key that nothing can be encrypted to";
 
 pub fn status(core: &Core) -> Result<Reply, Refusal> {
@@ -29,6 +30,9 @@ pub async fn initialize(core: &Core, fields: &Fields) -> Result<Reply, Refusal> 
     let config = core.barrier.config();
     if config.map_err(|why| core.fault(&why))?.is_some() {
         return Err(Refusal::Invalid(InitError::Already.to_string()));
+    }
+    if core.forming.desk.get().is_some() {
+        return Err(Refusal::Invalid(FORMS_ITSELF.to_owned()));
     }
     let names = auto_unseal::share_names(&core.barrier, fields)?;
     let named = NewHolders::parse(fields.texts("holders").unwrap_or_default())?;
@@ -43,13 +47,7 @@ pub async fn initialize(core: &Core, fields: &Fields) -> Result<Reply, Refusal> 
     let mut keys = ShownShares::default();
     core.barrier
         .initialize_for(&options, CLUSTER_ACTION_TIME, |txn, shares| {
-            bootstrap::write(txn, NamespaceId::ROOT, &core.kinds)?;
-            if txn.supports(FormatGate::VAULT_CREATE_UPDATE)? {
-                create_update::set(txn, true)?;
-            }
-            if txn.supports(FormatGate::UNDO)? {
-                mount_retention::set(txn, mount_retention::INITIAL)?;
-            }
+            write_first_records(core, txn)?;
             root_token = holdfast_access::create_root_token(txn)?;
             if !named.0.is_empty() && !txn.supports(FormatGate::KEY_HOLDERS)? {
                 return Err(InitError::Options("holders", NEEDS_FORMAT));
@@ -82,6 +80,42 @@ pub async fn initialize(core: &Core, fields: &Fields) -> Result<Reply, Refusal> 
     made["root_token"] = Json::from(root_token.as_str());
     named.show(&mut made, "holders");
     Ok(Reply::bare(made))
+}
+
+/// Initializes a cluster that forms itself. It gets no root token, and only the named holders get the shares. This node
+/// stays unsealed, so that it can admit the others.
+pub async fn initialize_forming(
+    core: &Core,
+    name: &str,
+    holders: &[String],
+    threshold: u8,
+) -> Result<(), String> {
+    let named = NewHolders::parse(holders).map_err(|why| why.to_string())?;
+    let shares = u8::try_from(named.0.len()).unwrap_or(u8::MAX);
+    let options = InitOptions { cluster_name: name.to_owned(), shares, threshold };
+    let first = |txn: &mut Txn, shares: &[Share]| {
+        if !txn.supports(FormatGate::SELF_FORMING)? {
+            return Err(TxnError::NeedsUpgrade("bootstrap").into());
+        }
+        write_first_records(core, txn)?;
+        forming::require_setup(txn)?;
+        named.enroll(txn, shares)?;
+        Ok(record_init(txn, &options, shares, &named, &[])?)
+    };
+    let made = core.barrier.initialize_for(&options, CLUSTER_ACTION_TIME, first).await;
+    let made = made.map_err(|why| why.to_string())?;
+    core.barrier.open_after_init(&made).map_err(|why| why.to_string())
+}
+
+fn write_first_records(core: &Core, txn: &mut Txn) -> Result<(), TxnError> {
+    first_records::write(txn, NamespaceId::ROOT, &core.kinds)?;
+    if txn.supports(FormatGate::VAULT_CREATE_UPDATE)? {
+        create_update::set(txn, true)?;
+    }
+    if txn.supports(FormatGate::UNDO)? {
+        mount_retention::set(txn, mount_retention::INITIAL)?;
+    }
+    Ok(())
 }
 
 /// Writes the first transcript of the cluster.

@@ -51,6 +51,12 @@ pub(crate) fn shown_seal(core: &Core, status: &SealStatus) -> Result<Json, Refus
     if let Some(trouble) = core.barrier.replica().status().trouble() {
         shown["trouble"] = trouble.into();
     }
+    if core.is_setup_pending() {
+        shown["setup_pending"] = true.into();
+    }
+    if let Some(waits_for) = core.forming.waits_for() {
+        shown["waits_for"] = waits_for.into();
+    }
     auto_unseal::show(status, &mut shown);
     if status.initialized && status.sealed {
         holdfast_membership::clock::show_gap(core, &mut shown)?;

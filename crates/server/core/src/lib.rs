@@ -1,9 +1,10 @@
 //! [`Core`] is what all features of a node build on: the barrier, the node's settings, transactions, lookups, queues and metrics.
 
-pub mod bootstrap;
 mod contention;
 pub mod create_update;
 pub mod fair_queue;
+pub mod first_records;
+pub mod forming;
 pub mod index;
 pub mod kv_path;
 pub mod load;
@@ -13,6 +14,7 @@ pub mod metrics;
 pub mod migration;
 pub mod mount_copies;
 pub mod mount_retention;
+mod node_info;
 pub mod outbound;
 pub mod own_token;
 pub mod request;
@@ -31,22 +33,9 @@ use holdfast_connectors::outbound::Rules;
 use holdfast_contract::{Client, KeyModules, Kinds, NoModules, NodeSettings};
 use holdfast_machine::KeyQueues;
 use metrics::Metrics;
-use std::path::PathBuf;
+pub use node_info::NodeInfo;
 use std::sync::Arc;
 use wait_lanes::{WaitLane, WaitLimits};
-
-/// Information about the node for clients.
-#[derive(Clone, Debug)]
-pub struct NodeInfo {
-    /// The version in strict SemVer. Clients enable features depending on it.
-    pub version: String,
-    /// Display name for a new cluster.
-    pub cluster_name: String,
-    /// Directory for the files of audit devices. Without one, no device can run on this node.
-    pub audit_directory: Option<PathBuf>,
-    /// Directory for snapshots. Without one, this node cannot restore any.
-    pub snapshot_directory: Option<PathBuf>,
-}
 
 /// The parts of a node that belong to no feature.
 pub struct Core {
@@ -61,6 +50,7 @@ pub struct Core {
     pub wait_limits: WaitLimits,
     pub waiting: FairQueue<WaitLane>,
     pub tenants: tenants::KnownTenants,
+    pub forming: forming::Forming,
     key_queues: KeyQueues,
     /// The client of background work.
     pub own_client: Client,
@@ -83,6 +73,7 @@ impl Core {
             waiting: FairQueue::new(wait_limits.requests),
             key_queues: KeyQueues::default(),
             tenants: tenants::KnownTenants::default(),
+            forming: forming::Forming::default(),
             own_client: Client::default(),
             step_locks: shared_step::StepLocks::default(),
         }

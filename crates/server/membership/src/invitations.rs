@@ -9,12 +9,13 @@ use crate::ca::rotation::check_idle;
 use crate::ca::tls_names::check_tls_names;
 use crate::plans::{self, Plan};
 use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
+use holdfast_bootstrap::NodeAddress;
 use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use holdfast_machine::NewMember;
 use holdfast_transport::Invitation;
 use holdfast_types::{Class, NamespaceId, NodeId};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::time::Duration;
 
 /// Default TTL of an invitation.
@@ -35,6 +36,8 @@ struct Invitations {
     next_id: u64,
     /// The further names for the new node's certificate, by the id of its invitation.
     tls_names: Vec<([u8; 16], Vec<String>)>,
+    /// The only address of the new node, by the id of its invitation.
+    address: Vec<([u8; 16], String)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -48,7 +51,7 @@ struct Open {
 }
 
 /// A machine that used an invitation.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Guest {
     pub(crate) public_key: Vec<u8>,
     pub(crate) node: u64,
@@ -71,9 +74,11 @@ impl Guest {
 }
 
 impl Stored for Invitations {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] =
-        &[Appended { format: FormatGate::INVITATION_TLS_NAMES, members: &["tls_names"] }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended { format: FormatGate::INVITATION_TLS_NAMES, members: &["tls_names"] },
+        Appended { format: FormatGate::SELF_FORMING, members: &["address"] },
+    ];
 }
 
 fn name() -> Name {
@@ -135,40 +140,60 @@ pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         (None, Some(node)) => plans::load(ctx.txn)?.of(node).standby,
         (given, _) => given == Some(true),
     };
-    let authority = authority::load(ctx.txn)?.ok_or_else(authority::missing)?;
     let tls_names = call.fields.texts("tls_names").unwrap_or_default();
-    check_tls_names(tls_names, &authority.cluster)
+    let terms = Terms { ttl, plan: Plan { standby, replaces }, tls_names, ..Terms::default() };
+    issue(ctx.txn, &terms).map(Reply::json)
+}
+
+/// What an invitation allows.
+#[derive(Default)]
+pub(crate) struct Terms<'a> {
+    pub(crate) ttl: Duration,
+    pub(crate) plan: Plan,
+    pub(crate) tls_names: &'a [String],
+    /// The only address that the new node can have. An earlier invitation for it becomes void.
+    pub(crate) address: Option<&'a NodeAddress>,
+    /// The only key that it can have.
+    pub(crate) public_key: Option<&'a [u8]>,
+}
+
+/// Stores an invitation, and returns the response with its token.
+pub(crate) fn issue(txn: &mut Txn, terms: &Terms<'_>) -> Result<Json, Refusal> {
+    check_idle(txn)?;
+    let authority = authority::load(txn)?.ok_or_else(authority::missing)?;
+    check_tls_names(terms.tls_names, &authority.cluster)
         .map_err(|why| Refusal::field("tls_names", &why))?;
     let fingerprint = Invitation::fingerprint(&authority.cert_pem)
         .ok_or(Refusal::Internal("certificate authority"))?;
-    let now_ms = ctx.now_ms();
-    let mut all = load(ctx.txn)?;
-    all.open.retain(|open| open.expires_ms > now_ms);
+    let (now_ms, address) = (txn.now_ms(), terms.address.map(NodeAddress::to_string));
+    let mut all = load(txn)?;
+    let is_superseded = |open: &Open| {
+        !open.admitted
+            && address.as_ref().is_some_and(|it| all.address.contains(&(open.id, it.clone())))
+    };
+    all.open.retain(|open| open.expires_ms > now_ms && !is_superseded(open));
     all.tls_names.retain(|(id, _)| all.open.iter().any(|open| open.id == *id));
+    all.address.retain(|(id, _)| all.open.iter().any(|open| open.id == *id));
     if all.open.len() >= INVITATIONS_MAX {
         let text = format!("there are {INVITATIONS_MAX} invitations; wait until some have expired");
         return Err(Refusal::Invalid(text));
     }
     let mut id = [0; 16];
-    ctx.txn.fill_random(&mut id);
-    let token = Invitation { id, proof: proof(ctx.txn, &id), authority: fingerprint };
-    let expires_ms = (ctx.stamp_ms() / 1000 + ttl.as_secs()) * 1000;
-    all.open.push(Open {
-        id,
-        expires_ms,
-        plan: Plan { standby, replaces },
-        used: None,
-        admitted: false,
-    });
-    if !tls_names.is_empty() {
-        all.tls_names.push((id, tls_names.to_vec()));
+    txn.fill_random(&mut id);
+    let token = Invitation { id, proof: proof(txn, &id), authority: fingerprint };
+    let expires_ms = (txn.stamp_ms() / 1000 + terms.ttl.as_secs()) * 1000;
+    let used = terms.public_key.map(|key| Guest { public_key: key.to_vec(), ..Guest::default() });
+    all.open.push(Open { id, expires_ms, plan: terms.plan, used, admitted: false });
+    if !terms.tls_names.is_empty() {
+        all.tls_names.push((id, terms.tls_names.to_vec()));
     }
-    ctx.txn.store(&name(), &all)?;
-    Ok(Reply::json(json!({
+    all.address.extend(address.map(|address| (id, address)));
+    txn.store(&name(), &all)?;
+    Ok(json!({
         "token": token.to_text().as_str(),
-        "ttl": ttl.as_secs(),
-        "expire_time": holdfast_types::rfc3339(ctx.txn.date(expires_ms)),
-    })))
+        "ttl": terms.ttl.as_secs(),
+        "expire_time": holdfast_types::rfc3339(txn.date(expires_ms)),
+    }))
 }
 
 /// Uses an invitation: chooses the node id of the guest, which is above `highest_id`. Returns the plan for the node, and the
@@ -184,6 +209,10 @@ pub(crate) fn redeem(
     check_idle(txn)?;
     guest.node = all.next_id.max(highest_id + 1);
     all.next_id = guest.node + 1;
+    if let Some((_, address)) = all.address.iter().find(|(id, _)| *id == token.id) {
+        let is_own = |it: NodeAddress| it.url() == guest.api_addr && it.peer() == guest.peer_addr;
+        address.parse().is_ok_and(is_own).ok_or(Refusal::Denied)?;
+    }
     let open = find(&mut all, token, now_ms).ok_or(Refusal::Denied)?;
     if let Some(used) = &open.used
         && (open.admitted || used.public_key != guest.public_key)
@@ -218,7 +247,8 @@ pub(crate) fn guest(txn: &mut Txn, token: &Invitation) -> Result<Guest, Refusal>
     let now_ms = txn.now_ms();
     let mut all = load(txn)?;
     let open = find(&mut all, token, now_ms);
-    open.and_then(|open| open.used.clone()).ok_or(Refusal::Denied)
+    // Until it is redeemed, an invitation that is bound to a key has a guest without an id.
+    open.and_then(|open| open.used.clone()).filter(|guest| guest.node > 0).ok_or(Refusal::Denied)
 }
 
 /// The further names that the creator of an invitation has granted. The new machine cannot ask for any.

@@ -13,5 +13,6 @@ pub mod own_state;
 mod plans;
 pub mod raft_status;
 pub mod routes;
+pub mod self_joining;
 pub mod settings;
 pub mod status;

@@ -8,6 +8,7 @@ use crate::invitations::{self, Guest};
 use crate::own_state::OwnState;
 use crate::plans::{self, Plan};
 use crate::raft_status::{self, show_state};
+use crate::self_joining;
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Fields, MembersAction, Refusal, Reply};
 use holdfast_core::transactions::DEADLINE;
@@ -51,6 +52,9 @@ pub async fn act_on_members(
 ) -> Result<Reply, Refusal> {
     match action {
         MembersAction::Join => join(core, own_state, fields).await,
+        MembersAction::InviteAddress => Box::pin(self_joining::invite_address(core, fields)).await,
+        MembersAction::FormingStatus => self_joining::forming_status(core),
+        MembersAction::Founder => self_joining::receive_founder(core, fields),
         MembersAction::RotateCa => Box::pin(rotation::act(core, own_state, fields)).await,
         MembersAction::Configuration => Ok(raft_status::show_configuration(&core.barrier)),
         MembersAction::State => show_state(&core.barrier, observed),

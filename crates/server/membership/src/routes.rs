@@ -44,6 +44,30 @@ pub static NODE_ROUTES: &[Route] = &[
     )
     .guard(Guard::Open),
     Route::new(
+        "cluster/bootstrap",
+        "Shows what a node of a bootstrap folder waits for, and the CA that the bootstrap key has signed. A listed node writes its proof that it is empty, and later gets its invitation.",
+        &[
+            public("address", FieldKind::Text, "Address of the listed node."),
+            public("certificate_request", FieldKind::Text, "CSR in PEM, for the key with which the node joins."),
+            Field::new("proof", FieldKind::Text, "Signature of the bootstrap key."),
+        ],
+        &[
+            action(Operation::Read, MembersAction::FormingStatus),
+            action(Operation::Write, MembersAction::Founder),
+        ],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "cluster/invite/{address}",
+        "Creates an invitation for the machine at one address. It replaces the member at that address, which must be silent.",
+        &[
+            public("address", FieldKind::Text, "API address of the machine, as HOST:PORT.").in_path(),
+            public("standby", FieldKind::Boolean, "Join as a permanent non-voter. A replacement has the role of its predecessor."),
+        ],
+        &[action(Operation::Write, MembersAction::InviteAddress)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
         "rotate/ca",
         "Shows the phase of the rotation of the cluster CA, and the members that it waits for.",
         &[],

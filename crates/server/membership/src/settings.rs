@@ -287,20 +287,19 @@ pub async fn follow(core: &Core, copy: &SettingsRevision) -> Result<SettingsRevi
 
 /// The display name in a request.
 pub fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
-    let is_valid = |name: &str| {
-        name.starts_with(char::is_alphanumeric)
-            && !name.ends_with(' ')
-            && name.chars().count() <= DISPLAY_NAME_CHARS_MAX
-            && name.chars().all(|c| c.is_alphanumeric() || " -_.".contains(c))
-    };
     let name = fields.text("display_name");
-    if name.is_none_or(is_valid) {
-        return Ok(name);
-    }
-    let text = format!(
+    let checked = name.map_or(Ok(()), check_display_name);
+    checked.map(|()| name).map_err(|why| Refusal::field("display_name", &why))
+}
+
+pub fn check_display_name(name: &str) -> Result<(), String> {
+    let is_valid = name.starts_with(char::is_alphanumeric)
+        && !name.ends_with(' ')
+        && name.chars().count() <= DISPLAY_NAME_CHARS_MAX
+        && name.chars().all(|c| c.is_alphanumeric() || " -_.".contains(c));
+    is_valid.then_some(()).ok_or_else(|| format!(
         "must have 1 to {DISPLAY_NAME_CHARS_MAX} letters, digits, inner spaces, `-`, `_` or `.`, and begin with a letter or digit"
-    );
-    Err(Refusal::field("display_name", &text))
+    ))
 }
 
 /// The key holders' address without a final slash.

@@ -37,7 +37,7 @@ pub fn health(core: &Core, fields: &Fields, is_audit_failing: bool) -> Result<Re
         ("uninitcode", 501)
     } else if seal.sealed {
         ("sealedcode", 503)
-    } else if is_audit_failing || is_unhealthy(&status) {
+    } else if is_audit_failing || is_unhealthy(&status) || core.is_setup_pending() {
         ("haunhealthycode", 474)
     } else if standby && !standby_ok {
         ("standbycode", 429)

@@ -31,7 +31,7 @@ pub use gameday::injector::FaultInjector;
 pub use holdfast_connectors::bucket::Lock as ObjectLock;
 pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
 pub use pipeline::Answer;
-pub use service::NodeService;
+pub use service::{NodeService, openapi_document};
 pub use sys::cors::Cors;
 pub use sys::diagnostics::Process;
 pub use sys::ui_headers::UiHeaders;

@@ -67,6 +67,17 @@ pub struct NodeService {
     pub(crate) set_trace_parent: fn(&tracing::Span, &str),
 }
 
+fn all_kinds(more: &[&'static Kind]) -> Kinds {
+    let builtin = [&sys::SYSTEM, &holdfast_access::TOKENS, &holdfast_identity::IDENTITY];
+    Kinds::new([&builtin, holdfast_engines::KINDS, holdfast_auth::KINDS, more].concat())
+}
+
+/// The OpenAPI document that a node would serve.
+#[must_use]
+pub fn openapi_document() -> serde_json::Value {
+    sys::openapi::document(&all_kinds(&[]), &holdfast_contract::Fields::default())
+}
+
 impl NodeService {
     /// A node with all secrets engines and auth methods.
     #[must_use]
@@ -77,9 +88,7 @@ impl NodeService {
     /// Like [`NodeService::new`], with additional kinds, for tests.
     #[must_use]
     pub fn with_kinds(barrier: Arc<Barrier>, info: NodeInfo, more: &[&'static Kind]) -> Self {
-        let builtin = [&sys::SYSTEM, &holdfast_access::TOKENS, &holdfast_identity::IDENTITY];
-        let (engines, methods) = (holdfast_engines::KINDS, holdfast_auth::KINDS);
-        let kinds = Kinds::new([&builtin, engines, methods, more].concat());
+        let kinds = all_kinds(more);
         barrier.carry(carry_over::collect);
         Self {
             accesses: Accesses::default(),
@@ -201,6 +210,12 @@ impl NodeService {
         self
     }
 
+    /// The parts that belong to no feature.
+    #[must_use]
+    pub const fn core(&self) -> &Core {
+        &self.core
+    }
+
     /// The node's barrier.
     #[must_use]
     pub fn barrier(&self) -> &Barrier {
@@ -278,6 +293,11 @@ impl NodeService {
     /// Has the cluster CA stored before any response says that this node is unsealed.
     pub async fn offer_authority(&self, authority: Authority) {
         *self.own_state.offered_authority.lock().await = Some(authority);
+    }
+
+    /// Stores the CA of [`NodeService::offer_authority`], if this node is unsealed.
+    pub async fn store_offered_authority(&self) {
+        authority::store_offered_authority(&self.core, &self.own_state).await;
     }
 
     /// The cross-certificates that [`NodeService::certify_node`] appends after disaster recovery, in PEM.

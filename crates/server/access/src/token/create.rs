@@ -413,7 +413,7 @@ pub(crate) const ROOT_PATH: &str = "auth/token/root";
 
 /// Creates a root token, which has all rights and does not expire.
 pub fn create_root_token(txn: &mut Txn) -> Result<Zeroizing<String>, TxnError> {
-    create_root(txn, None, None).map_err(internal)
+    create_root(txn, "root", None, None).map_err(internal)
 }
 
 /// Creates a root token with a time to live in seconds.
@@ -421,7 +421,12 @@ pub fn create_expiring_root_token(
     txn: &mut Txn,
     ttl_s: u64,
 ) -> Result<Zeroizing<String>, TxnError> {
-    create_root(txn, None, Some(ttl_s)).map_err(internal)
+    create_root(txn, "root", None, Some(ttl_s)).map_err(internal)
+}
+
+/// Creates the root token with which a node applies the setup of a bootstrap folder.
+pub fn create_setup_token(txn: &mut Txn, ttl_s: u64) -> Result<Zeroizing<String>, TxnError> {
+    create_root(txn, "bootstrap-setup", None, Some(ttl_s)).map_err(internal)
 }
 
 /// Creates a root token with a given text, for development.
@@ -429,11 +434,12 @@ pub fn create_expiring_root_token(
 /// # Errors
 /// When the token's settings are invalid, or the state cannot be read.
 pub fn create_root_token_as(txn: &mut Txn, token: &str) -> Result<(), Refusal> {
-    create_root(txn, Some(Zeroizing::new(token.to_owned())), None).map(drop)
+    create_root(txn, "root", Some(Zeroizing::new(token.to_owned())), None).map(drop)
 }
 
 fn create_root(
     txn: &mut Txn,
+    display_name: &str,
     id: Option<Zeroizing<String>>,
     ttl_s: Option<u64>,
 ) -> Result<Zeroizing<String>, Refusal> {
@@ -449,7 +455,7 @@ fn create_root(
     let new = NewToken {
         id,
         policies: vec!["root".to_owned()],
-        display_name: "root".to_owned(),
+        display_name: display_name.to_owned(),
         ..NewToken::bare(NamespaceId::ROOT, ROOT_PATH.to_owned(), lifetime, created_ms)
     };
     create(txn, new).map(|created| created.token)

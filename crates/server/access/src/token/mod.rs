@@ -30,8 +30,8 @@ pub(crate) mod vault_tokens;
 pub use authenticate::authenticate;
 pub use create::{
     Created, create_expiring_root_token, create_login_token, create_mount_root,
-    create_namespace_root, create_root_token, create_root_token_as, create_user_root,
-    create_wrapping_token, find_wrapping_token, wrapped_name,
+    create_namespace_root, create_root_token, create_root_token_as, create_setup_token,
+    create_user_root, create_wrapping_token, find_wrapping_token, wrapped_name,
 };
 pub use expire::{delete_marked, expire};
 

@@ -169,6 +169,7 @@ impl HolderCaller<'_> {
         let replica = self.host.core().barrier.replica();
         let status = replica.status();
         if replica.is_removed()
+            || self.host.core().forming.desk.get().is_some_and(|desk| desk.defers_holders())
             || status.members.iter().any(|one| one.id == status.node && one.quarantined)
         {
             return Ok(());

@@ -78,6 +78,12 @@ impl NodeService {
         } else if matches!(action, NodeAction::RestoreSnapshot { .. })
             && snapshots::has_no_tokens(core).await?
         {
+            // Only its own snapshot completes an interrupted restore.
+            if let Some(desk) = core.forming.desk.get()
+                && !core.barrier.is_restoring().map_err(|why| core.fault(&why))?
+            {
+                desk.check_restore(request.token.as_deref())?;
+            }
             self.audit_action(&mut state.trail, request, matched).await;
             Box::pin(self.snapshots.restore_snapshot(core, client, Restorer::Anyone)).await
         } else {

@@ -292,6 +292,7 @@ impl NodeService {
         let retry = |why| Ok(Outcome::Retry(why));
         let (mut txn, has_leader) = self.begin(state).await?;
         state.check_unseal(&txn)?;
+        self.core.forming.admit(&mut txn, request)?;
         let mut seen = Seen::new(request, Settings::load(&mut txn)?);
         let evaluated = self.evaluate_once(&mut txn, &mut seen, state, has_leader);
         let lookups = &mut state.attempts.lookups;

@@ -8,7 +8,7 @@ use holdfast_contract::{
     Call, Field, FieldKind, Guard, Namespace, Operation, Refusal, Reply, Route, SysContext,
     SysMethod, mounts, namespaces,
 };
-use holdfast_core::bootstrap;
+use holdfast_core::first_records;
 use holdfast_types::NamespaceId;
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
@@ -198,7 +198,7 @@ fn create(
         return Err(Refusal::field("path", &text));
     }
     let namespace = namespaces::create(ctx.txn, &path, metadata, ctx.settings.namespaces)?;
-    bootstrap::write(ctx.txn, namespace.id, ctx.kinds)?;
+    first_records::write(ctx.txn, namespace.id, ctx.kinds)?;
     holdfast_access::create_namespace_root(ctx.txn, namespace.id)?;
     Ok(namespace)
 }

@@ -74,6 +74,7 @@ const OPEN: &[&str] = &[
     "/sys/ceremonies/holder",
     "/sys/ceremonies/prove",
     "/sys/cluster/authority",
+    "/sys/cluster/bootstrap",
     "/sys/cluster/join",
     "/sys/decode-token",
     "/sys/generate-root",
