@@ -26,7 +26,8 @@ pub mod unused_flags;
 mod vault;
 pub mod version;
 
-pub use holdfast_agent::systemd;
+pub use cmd::apply::setup;
+pub use holdfast_agent::{Connection, MachineLogin, systemd};
 
 use server_commands::ServerCommands;
 use std::process::ExitCode;

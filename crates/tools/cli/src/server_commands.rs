@@ -6,10 +6,13 @@
 use crate::cli::Global;
 use crate::failure::Failure;
 use clap::{Arg, ArgMatches, Command};
+use holdfast_bootstrap::Folder;
 use holdfast_memory::Hardening;
 use std::process::ExitCode;
 
 const NAMES: [&str; 4] = ["server", "dev", "migrate-data", "pkcs11-worker"];
+
+type CheckFolder = fn(&Folder) -> Result<(), Failure>;
 
 /// A program's implementation of the commands that need the server.
 #[derive(Clone, Copy)]
@@ -18,6 +21,8 @@ pub struct ServerCommands {
     pub declare: fn(Command) -> Command,
     /// Runs the one with this name.
     pub run: fn(&str, &ArgMatches, Global, &Hardening) -> Result<ExitCode, Failure>,
+    /// Checks a bootstrap folder with what the server knows about its configuration and its API.
+    pub check_folder: Option<CheckFolder>,
 }
 
 /// For a program without the server: hides these commands, and rejects them whatever their arguments are.
@@ -31,6 +36,7 @@ pub const UNAVAILABLE: ServerCommands = ServerCommands {
             .arg(any.trailing_var_arg(true).hide(true))
     },
     run: |_, _, _, _| Err(Failure::local(NEEDS_SERVER)),
+    check_folder: None,
 };
 const NEEDS_SERVER: &str = if cfg!(target_os = "linux") {
     "holdfast-cli does not contain the server: run this command with the `holdfast` binary"

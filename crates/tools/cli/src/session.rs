@@ -73,6 +73,29 @@ impl Session {
         Self::open_with(global, &|_| None)
     }
 
+    /// For a command that gets the cluster's CA, and so neither has one nor sends a token.
+    pub(crate) fn open_unverified(mut global: Global) -> Result<Self, Failure> {
+        let is_ca = |name: &str| name.ends_with("_CACERT") || name.ends_with("_CAPATH");
+        let (out, env) =
+            (global.output(), |name: &str| std::env::var(name).ok().filter(|_| !is_ca(name)));
+        (global.skip_verify, global.ca_cert) = (true, None);
+        let settings = Settings::resolve(global, &env, StoredTokens::None)?;
+        let settings = Settings { token: None, device: None, namespace: String::new(), ..settings };
+        Self::new(Settings { retries: Some(0), ..settings }, out)
+    }
+
+    /// For a node that calls its own API. It prints nothing to standard output, and ignores the environment.
+    pub(crate) fn of_node(address: &str, token: &str) -> Result<Self, Failure> {
+        let (addresses, token) = (vec![address.to_owned()], Some(Token::new(token)));
+        let out = Output::new(true, Dialect::Holdfast);
+        Self::new(Settings { addresses, token, ..Settings::default() }, out)
+    }
+
+    /// The same connection with another credential.
+    pub(crate) fn with_token(&self, token: Token) -> Result<Self, Failure> {
+        Self::new(Settings { token: Some(token), login: None, ..self.settings.clone() }, self.out)
+    }
+
     /// For a command that needs only the token.
     pub(crate) fn open_without_tls_files(global: Global) -> Result<Self, Failure> {
         let is_file = |name: &str| {

@@ -20,7 +20,7 @@ const CA_SOURCES: &str = "Check --ca-cert and --ca-path, and the variables HOLDF
 const CLIENT_SOURCES: &str = "Check --client-cert and --client-key, and the variables HOLDFAST_CLIENT_CERT and HOLDFAST_CLIENT_KEY, or those with VAULT_.";
 
 /// Connection settings.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) addresses: Vec<String>,
     pub(crate) token: Option<Token>,

@@ -20,6 +20,8 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum Cluster {
+    Prepare(Box<super::bootstrap::Prepare>),
+    FetchCa(super::bootstrap::FetchCa),
     Invite(Invite),
     Certs(Certs),
     Settings(super::cluster_settings::SettingsArgs),

@@ -3,9 +3,10 @@
 mod access;
 mod agent;
 mod app;
-mod apply;
+pub(crate) mod apply;
 mod approvals;
 mod audit;
+mod bootstrap;
 mod catalog;
 mod ceremony;
 mod cluster;
@@ -77,7 +78,7 @@ fn behind_proxy() -> Asker {
 pub(crate) enum Command {
     Server,
     Dev,
-    /// Show a node's seal status and leader. Exits with 2 if it is sealed.
+    /// Show a node's seal status and leader. Exits with 2 if it is sealed or still forming.
     Status,
     Dashboard(dashboard::Dashboard),
     Monitor(monitor::Monitor),
@@ -163,7 +164,7 @@ pub(crate) enum Command {
     /// Manage audit devices, and search and verify their logs.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Invite new nodes, change cluster settings, or create certificates.
+    /// Prepare a new cluster, invite nodes, change cluster settings, or create certificates.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
     /// Run the Kubernetes CSI provider, agent injector or controller.
@@ -226,6 +227,10 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         Command::Man(c) => local(c.run(server, out)),
         Command::Version => local(out.line(&out.dialect().version())),
         Command::Cluster(cluster::Cluster::Certs(c)) => local(c.run(out)),
+        Command::Cluster(cluster::Cluster::Prepare(c)) => local(c.run(server, out)),
+        Command::Cluster(cluster::Cluster::FetchCa(c)) => {
+            run_in(Session::open_unverified(global)?, false, async |s| c.run(s).await)
+        }
         Command::Scan(c) if c.is_offline() => c.run_offline(out),
         Command::Redact(c) if c.is_offline() => local(c.run_offline()),
         Command::Ceremony(c) => match c.run_offline(out)? {

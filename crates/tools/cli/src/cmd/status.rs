@@ -9,11 +9,12 @@ use serde_json::{Map, Value as Json};
 use std::process::ExitCode;
 
 /// Printed fields of `sys/seal-status`, with their labels.
-const SEAL: [(&str, &str); 13] = [
+const SEAL: [(&str, &str); 14] = [
     ("type", "Seal type"),
     ("initialized", "Initialized"),
     ("sealed", "Sealed"),
     ("removed_from_cluster", "Removed from cluster"),
+    ("waits_for", "Waits for"),
     ("trouble", "Trouble"),
     ("clock_warning", "Clocks"),
     ("n", "Shares"),
@@ -52,7 +53,8 @@ pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
         }
         session.out.pairs(&fields)?;
     }
-    Ok(if sealed { ExitCode::from(EXIT_REFUSED) } else { ExitCode::SUCCESS })
+    let serves = !sealed && seal["setup_pending"] != true;
+    Ok(if serves { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) })
 }
 
 /// Adds the fields of `from` that are set, under their labels.

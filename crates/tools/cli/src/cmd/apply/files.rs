@@ -1,6 +1,6 @@
 //! The files of a directory: which objects they describe.
 
-use super::references::referenced_files;
+use super::references::{Reach, referenced_files};
 use super::schema::Schema;
 use super::types;
 use crate::cmd::policy::{POLICY_EXTENSIONS, policy_name, policy_text};
@@ -77,6 +77,8 @@ pub(super) struct Directory {
     pub(super) objects: Vec<Object>,
     /// Lists of objects that are complete: others on the server are deleted with `--prune`.
     pub(super) complete: BTreeSet<String>,
+    /// Set if a node applies the directory.
+    pub(super) reach: Option<Reach>,
 }
 
 impl Directory {
@@ -93,8 +95,12 @@ impl Directory {
             |file: &Path| file.canonicalize().is_ok_and(|real| referenced.contains(&real));
         unread.left_out.retain(|(file, _)| !is_value(file));
         unread.empty.retain(|file| !is_value(file));
-        let mut directory =
-            Self { root: root.to_owned(), objects: Vec::new(), complete: BTreeSet::new() };
+        let mut directory = Self {
+            root: root.to_owned(),
+            objects: Vec::new(),
+            complete: BTreeSet::new(),
+            reach: None,
+        };
         for (file, content) in files.iter().zip(contents) {
             // A policy has `path` blocks too, but they describe no objects.
             let describes_objects = || content.is_ok() && policy_text(file).is_err();
@@ -113,6 +119,15 @@ impl Directory {
             }
         }
         Ok((directory, unread))
+    }
+
+    /// Names the object in a refusal of the server, for a node, whose status has only this text.
+    pub(super) fn about(&self, path: &str, failure: Failure) -> Failure {
+        let object = self.objects.iter().find(|object| object.path == path);
+        match object.filter(|_| self.reach.is_some() && failure.status.is_some()) {
+            Some(object) => wrong(&object.place, &format!("{path}: {}", failure.first_line())),
+            None => failure,
+        }
     }
 
     /// Converts the fields to the types that the server declares.

@@ -4,9 +4,11 @@ mod compare;
 mod export;
 mod files;
 mod hcl;
+mod journal;
 mod plan;
 mod references;
 mod schema;
+pub mod setup;
 mod types;
 
 pub(super) use hcl::block;
@@ -170,9 +172,14 @@ impl Planner<'_> {
             for change in waiting {
                 let what = printable(&format!("{} {}", change.verb.name(), change.path));
                 let carried_out = self.carry_out(change).await.inspect_err(|_| {
-                    let text = format!("cannot {what}; {done} of {total} changes were made");
-                    print_stderr(&text);
+                    if self.directory.reach.is_none() {
+                        print_stderr(&format!(
+                            "cannot {what}; {done} of {total} changes were made"
+                        ));
+                    }
                 });
+                let carried_out =
+                    carried_out.map_err(|why| self.directory.about(&change.path, why));
                 if carried_out? {
                     done += 1;
                     self.session.out.done(&format!("{done}/{total} {what}"))?;

@@ -100,8 +100,8 @@ impl<'a> Planner<'a> {
         let compared = objects.map(|(object, resolved)| self.compare(object, resolved));
         let mut compared = futures::stream::iter(compared).buffered(AT_ONCE).enumerate();
         while let Some((at, compared)) = compared.next().await {
-            let compared = compared?;
             let path = self.directory.objects[at].path.clone();
+            let compared = compared.map_err(|why| self.directory.about(&path, why))?;
             let verb = match compared.version {
                 None => Some(Verb::Create),
                 Some(_) if compared.differs => Some(Verb::Update),

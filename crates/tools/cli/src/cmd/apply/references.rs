@@ -6,6 +6,7 @@ use super::types::is_text_map;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
+use holdfast_bootstrap::FILE;
 use holdfast_client::{CallError, Request, Secret};
 use serde_json::{Map, Value as Json, json};
 use std::collections::btree_map::Entry;
@@ -154,8 +155,7 @@ impl Resolver<'_> {
     fn replace(&self, value: &mut Json, known: &Known) -> Result<bool, String> {
         if let Some((kind, target)) = reference(value) {
             let found = match kind {
-                "env" => Some(variable(target)?.into()),
-                "file" => Some(self.file(target)?.into()),
+                "env" | "file" => Some(self.directory.local_value(kind, target)?.into()),
                 _ => known.get(target).cloned().flatten(),
             };
             let is_found = found.is_some();
@@ -173,10 +173,72 @@ impl Resolver<'_> {
         }
         Ok(all)
     }
+}
 
-    /// Names are relative to the directory.
-    fn file(&self, name: &str) -> Result<String, String> {
-        input::file_value(&self.directory.root.join(name)).map_err(|why| why.text)
+/// The variables, and the files outside its directory, that the setup of a node may refer to.
+#[derive(Clone)]
+pub(super) struct Reach {
+    pub(super) variables: Vec<String>,
+    pub(super) files: Vec<PathBuf>,
+}
+
+impl Directory {
+    /// The value of a variable, or of a file whose name is relative to the directory.
+    fn local_value(&self, kind: &str, target: &str) -> Result<String, String> {
+        self.check_reach(kind, target)?;
+        match kind {
+            "env" => variable(target),
+            _ => input::file_value(&self.root.join(target)).map_err(|why| why.text),
+        }
+    }
+
+    fn check_reach(&self, kind: &str, target: &str) -> Result<(), String> {
+        let Some(reach) = &self.reach else {
+            return Ok(());
+        };
+        if kind == "env" {
+            let unlisted = || format!("add the variable {target} to setup_variables in {FILE}");
+            return reach.variables.iter().any(|name| name == target).ok_or_else(unlisted);
+        }
+        let path = self.root.join(target);
+        let real = path.canonicalize();
+        let is_inside =
+            |real: &PathBuf| self.root.canonicalize().is_ok_and(|it| real.starts_with(it));
+        let is_listed = |file: &PathBuf| {
+            *file == path || file.canonicalize().is_ok_and(|it| real.as_ref().ok() == Some(&it))
+        };
+        match &real {
+            _ if reach.files.iter().any(is_listed) => Ok(()),
+            Ok(real) if is_inside(real) => Ok(()),
+            Ok(_) => {
+                Err(format!("{target} is outside this directory; add it to setup_files in {FILE}"))
+            }
+            Err(why) => Err(format!("cannot read {target}, which is not in setup_files: {why}")),
+        }
+    }
+
+    /// Checks the references to variables and files without a server. `are_here` if this machine must have them.
+    pub(super) fn check_references(&self, schema: &Schema, are_here: bool) -> Result<(), Failure> {
+        for object in &self.objects {
+            let known = schema.fields(object, &self.objects)?;
+            let fields = object.fields.iter();
+            for (name, value) in
+                fields.filter(|(name, it)| !known.is_literal(&object.path, name, it))
+            {
+                for kind in ["env", "file"] {
+                    let mut targets = Vec::new();
+                    collect(value, kind, &mut targets);
+                    let check = |target: &String| match are_here {
+                        true => self.local_value(kind, target).map(drop),
+                        false => self.check_reach(kind, target),
+                    };
+                    let checked = targets.iter().try_for_each(check);
+                    checked
+                        .map_err(|why| wrong(object.place_of(name), &format!("{name}: {why}")))?;
+                }
+            }
+        }
+        Ok(())
     }
 }
 

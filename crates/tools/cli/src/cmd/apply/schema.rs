@@ -5,7 +5,7 @@ use super::references::{is_literal_secret, is_reference};
 use crate::failure::Failure;
 use crate::session::Session;
 use holdfast_client::Request;
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
 /// The tables of mounts and audit devices, which have one entry for each object.
 pub(super) const TABLES: [&str; 3] = ["sys/mounts", "sys/auth", "sys/audit"];
@@ -68,6 +68,27 @@ impl Schema {
             }
         }
         Ok(Self { paths, tables })
+    }
+
+    /// That of a new cluster, from the server's OpenAPI document.
+    pub(super) fn of_new_cluster(document: &Json) -> Self {
+        let builtin = |name: &str| (format!("{name}/"), json!({ "type": name }));
+        let mounts = ["identity", "cubbyhole"].map(builtin).into_iter().collect();
+        let paths = document["paths"].as_object().cloned().unwrap_or_default();
+        Self { paths, tables: [mounts, Map::new(), Map::new()] }
+    }
+
+    /// Whether the server has a kind of secrets engine or auth method, if the object is a mount.
+    pub(super) fn check_kind(&self, object: &Object) -> Result<(), Failure> {
+        let Some((table, _)) = in_table(&object.path).filter(|(table, _)| *table != "sys/audit")
+        else {
+            return Ok(());
+        };
+        let kind = object.fields.get("type").and_then(Json::as_str).unwrap_or_default();
+        let version = object.fields.get("options").and_then(|options| options.get("version"));
+        let prefix = template_prefix(table, kind, version) + "/";
+        let unknown = || wrong(object.place_of("type"), &format!("there is no type {kind}"));
+        self.paths.keys().any(|path| path.starts_with(&prefix)).ok_or_else(unknown)
     }
 
     /// The entries of a table; names end in a slash.

@@ -13,7 +13,7 @@ mod resume;
 mod rotate;
 mod rotate_ca;
 mod shamir;
-mod snapshot;
+pub(crate) mod snapshot;
 pub(crate) mod unseal;
 
 use crate::failure::Failure;

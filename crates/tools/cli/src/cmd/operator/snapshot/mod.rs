@@ -7,7 +7,7 @@ mod moment;
 mod partial;
 mod point;
 mod restore;
-mod schedule;
+pub(crate) mod schedule;
 mod search;
 mod secrets;
 

@@ -9,10 +9,12 @@ use crate::session::Session;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
 use holdfast_barrier::snapshot::Snapshot;
+use holdfast_client::Token;
 use holdfast_types::rfc3339;
 use holdfast_wire::undo::RestorePreview;
 use serde_json::json;
 use std::fs::File;
+use std::path::PathBuf;
 
 const PREVIEW: &str = "sys/restore/preview";
 const PAUSED: &str = "The snapshot is from another cluster, so outbound work is paused: rotation, lease revocation, secrets sync, jobs, and requests that change external systems.
@@ -62,6 +64,9 @@ pub(crate) struct Restore {
     /// Do not show what a full restore changes, which takes a second upload.
     #[arg(long, conflicts_with = "dry_run")]
     skip_preview: bool,
+    /// File with the bootstrap key, which the empty nodes of a bootstrap folder require.
+    #[arg(long, value_name = "FILE", conflicts_with = "part")]
+    bootstrap_key: Option<PathBuf>,
 }
 
 /// The preview, or why there is no live state to compare.
@@ -186,7 +191,10 @@ impl Restore {
         } else {
             "sys/storage/raft/snapshot"
         };
-        let response = session.client.upload(path, body_of(file)?).await?;
+        let key = self.bootstrap_key.as_deref().map(crate::input::file_text).transpose()?;
+        let with_key = key.map(|key| session.with_token(Token::new(key.trim()))).transpose()?;
+        let client = &with_key.as_ref().unwrap_or(session).client;
+        let response = client.upload(path, body_of(file)?).await?;
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }

@@ -16,7 +16,7 @@ use serde_json::{Map, Value as Json, json};
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
+pub(crate) const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status";
 const PROBE: &str = "sys/storage/raft/snapshot-auto/probe";
 const DEFAULT_KEEP: u32 = 24;
@@ -122,6 +122,24 @@ impl Schedule {
     }
 }
 
+/// The fields of a schedule that a destination stands for.
+pub(crate) fn target(to: &str) -> Result<Json, Failure> {
+    let Some((Bucket { name, service, .. }, folder)) = bucket_at(to)? else {
+        return Ok(json!({ "storage_type": "local", "path_prefix": to }));
+    };
+    let mut body = match service {
+        StorageService::S3(_) => json!({ "storage_type": "aws-s3", "aws_s3_bucket": name }),
+        StorageService::Azure(account) => {
+            json!({ "storage_type": "azure-blob", "azure_account_name": account.name, "azure_container_name": name })
+        }
+        StorageService::Google(_) => {
+            json!({ "storage_type": "google-gcs", "google_gcs_bucket": name })
+        }
+    };
+    body["path_prefix"] = folder.trim_end_matches('/').into();
+    Ok(body)
+}
+
 impl Set {
     /// The present settings; null if there are none, or the caller may not read them.
     async fn known(&self, session: &Session, path: &str) -> Result<Json, Failure> {
@@ -145,20 +163,7 @@ impl Set {
         let Some(to) = &self.to else {
             return Ok(json!({}));
         };
-        let Some((Bucket { name, service, .. }, folder)) = bucket_at(to)? else {
-            return Ok(json!({ "storage_type": "local", "path_prefix": to }));
-        };
-        let mut body = match service {
-            StorageService::S3(_) => json!({ "storage_type": "aws-s3", "aws_s3_bucket": name }),
-            StorageService::Azure(account) => {
-                json!({ "storage_type": "azure-blob", "azure_account_name": account.name, "azure_container_name": name })
-            }
-            StorageService::Google(_) => {
-                json!({ "storage_type": "google-gcs", "google_gcs_bucket": name })
-            }
-        };
-        body["path_prefix"] = folder.trim_end_matches('/').into();
-        Ok(body)
+        target(to)
     }
 
     /// Adds the endpoint and the credentials of this kind of store. The flags of another kind are refused, because the schedule
