@@ -11,7 +11,11 @@ use holdfast_memory::{DeathSignal, Hardening};
 use std::path::PathBuf;
 use std::process::{ExitCode, Termination};
 
-pub(crate) const SERVER_COMMANDS: ServerCommands = ServerCommands { declare, run };
+pub(crate) const SERVER_COMMANDS: ServerCommands = ServerCommands {
+    declare,
+    run,
+    check_folder: Some(|folder| server::check_folder(folder, false)),
+};
 
 fn declare(command: Command) -> Command {
     match command.get_name() {

@@ -22,7 +22,8 @@ const READERS: [&str; 7] = [
     // They are the source of cluster time, or compare it with the clock.
     "consensus/src/clock.rs barrier/src/environment.rs barrier/src/barrier.rs barrier/src/snapshot/view.rs",
     // No cluster exists yet, or the node must work without one: for its own certificate, and in ceremonies.
-    "holdfast/src/dev/files.rs node/src/node_dir.rs node/src/certificates.rs transport/src/certs/authority.rs \
+    "holdfast/src/dev/files.rs node/src/node_dir.rs node/src/certificates.rs node/src/forming/ \
+     transport/src/certs/authority.rs \
      membership/src/ca/authority.rs barrier/src/init.rs barrier/src/unseal/mod.rs barrier/src/recovery.rs \
      ceremonies/src/holders/",
     // A record of this node has this node's time; see docs/operations/clocks.md.

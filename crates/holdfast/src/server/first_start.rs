@@ -1,14 +1,15 @@
 //! The first start of a node without prepared files: creates a cluster or joins one.
 
-use super::ServerArgs;
+use super::{ServerArgs, bootstrap};
 use anyhow::{Context, bail, ensure};
 use holdfast_cli::failure::client_cert_hint;
 use holdfast_cli::output::print_stderr;
 use holdfast_cli::{input, signals, systemd};
 use holdfast_client::{CallError, Client};
-use holdfast_node::{Config, JoinOptions, NodeAddress, NodeDir, SetupError};
+use holdfast_node::{Config, Founder, JoinOptions, NodeAddress, NodeDir, SetupError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -17,10 +18,12 @@ const FILE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a question to another node.
 const ASK_TIME: Duration = Duration::from_secs(2);
 
-/// Returns the configuration of the node in the data directory. Creates the node if there is none. `None` if the process was
-/// asked to stop while it waited for an invitation.
-pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Config>> {
-    let dir = NodeDir::new(&args.data_dir);
+/// The configuration of a node, and its part in a bootstrap folder.
+pub(super) type Prepared = (Config, Option<Arc<Founder>>);
+
+/// Returns the node in the data directory. Creates it if there is none. `None` if the process was asked to stop while it waited.
+pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Prepared>> {
+    let mut dir = NodeDir::new(&args.data_dir);
     dir.check_owner()?;
     let shown = args.data_dir.display();
     let restricted = holdfast_node::remove_group_access(&args.data_dir);
@@ -31,15 +34,37 @@ pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Config>>
     }
     let address = args.address.as_deref().map(parse_address).transpose()?;
     let known = dir.config()?;
-    let (Some(file), Some(own)) = (&args.token_file, &address) else {
-        return prepare_now(&dir, known, address, args).await.map(Some);
-    };
-    match known {
-        Some(config) => existing(&dir, config, Some(own), args).map(Some),
-        None => tokio::select! {
-            () = signals::shutdown()? => Ok(None),
-            config = first_start_of_service(&dir, file, own, args) => config.map(Some),
+    let folder = bootstrap::read_folder(args, &dir, known.is_some())?;
+    if let Some(folder) = &folder {
+        dir = dir.with_folder(Arc::clone(folder));
+        if known.is_none() && (args.join.is_empty() || args.token_file.is_some()) {
+            return bootstrap::wait(args, &dir, folder, address).await;
+        }
+    }
+    let config = match (&args.token_file, &address, known) {
+        (Some(_), Some(own), Some(config)) => existing(&dir, config, Some(own), args)?,
+        (Some(file), Some(own), None) => tokio::select! {
+            () = signals::shutdown()? => return Ok(None),
+            config = first_start_of_service(&dir, file, own, args) => config?,
         },
+        (.., known) => prepare_now(&dir, known, address, args).await?,
+    };
+    match folder {
+        Some(folder) => bootstrap::resume(args, &dir, &folder, &config).map(Some),
+        None => Ok(Some((config, None))),
+    }
+}
+
+/// Gives a node that the cluster did not add another identity and an empty store.
+pub(super) async fn prepare_again(args: &ServerArgs) -> anyhow::Result<Option<Prepared>> {
+    let dir = NodeDir::new(&args.data_dir);
+    if let Some(folder) = bootstrap::read_folder(args, &dir, true)? {
+        let address = created(&dir)?.member().map(|own| parse_address(&own.api_addr));
+        return bootstrap::wait(args, &dir, &folder, address.transpose()?).await;
+    }
+    tokio::select! {
+        () = signals::shutdown()? => Ok(None),
+        config = start_over(args) => Ok(Some((config?, None))),
     }
 }
 
@@ -76,7 +101,7 @@ async fn prepare_now(
         (None, _) if dir.is_joining()? => start_over(args).await,
         (None, Some(address)) => create(dir, &address, args),
         (None, None) => bail!(
-            "there is no node in {}. To create a cluster, add --address with the address of this machine. To join one, run the command that `holdfast cluster invite` prints",
+            "there is no node in {}. To form a cluster, copy the folder of `holdfast cluster prepare` to /etc/holdfast/bootstrap. To create a cluster, add --address with the address of this machine. To join one, run the command that `holdfast cluster invite` prints",
             args.data_dir.display()
         ),
     }
@@ -211,8 +236,7 @@ fn create(dir: &NodeDir, address: &NodeAddress, args: &ServerArgs) -> anyhow::Re
     created(dir)
 }
 
-/// Gives a node that the cluster did not add another identity and an empty store.
-pub(super) async fn start_over(args: &ServerArgs) -> anyhow::Result<Config> {
+async fn start_over(args: &ServerArgs) -> anyhow::Result<Config> {
     // Otherwise --data-dir has its default, which can be the directory of another node.
     ensure!(
         args.config.is_none(),
@@ -241,6 +265,8 @@ async fn join(
             token: token.clone(),
             address: address.clone(),
             region: args.region.clone(),
+            zone: String::new(),
+            key_pem: None,
             tls_names: args.tls_names.clone(),
             api_authorities: api_authorities.clone(),
         };
@@ -263,7 +289,7 @@ async fn join(
 }
 
 /// Who may have issued the certificate of a member's API, beside the cluster itself (PEM).
-fn api_authorities(args: &ServerArgs) -> anyhow::Result<String> {
+pub(super) fn api_authorities(args: &ServerArgs) -> anyhow::Result<String> {
     let variable = args.dialect.variable("CACERT").map(PathBuf::from);
     // The variable can name the file that this node gets when it has joined.
     let file = variable.filter(|file| file.exists());
@@ -292,11 +318,11 @@ fn addresses(texts: &[String]) -> anyhow::Result<Vec<NodeAddress>> {
     texts.iter().map(|text| text.parse().context("--join")).collect()
 }
 
-fn parse_address(text: &str) -> anyhow::Result<NodeAddress> {
+pub(super) fn parse_address(text: &str) -> anyhow::Result<NodeAddress> {
     text.parse().context("--address")
 }
 
-fn created(dir: &NodeDir) -> anyhow::Result<Config> {
+pub(super) fn created(dir: &NodeDir) -> anyhow::Result<Config> {
     dir.config()?.ok_or_else(|| SetupError::NoConfiguration(dir.file("")).into())
 }
 

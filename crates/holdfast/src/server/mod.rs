@@ -1,7 +1,11 @@
 //! `holdfast server`: runs one node.
 
+mod bootstrap;
 mod check;
 mod first_start;
+mod join_by_login;
+
+pub(crate) use bootstrap::check_folder;
 
 use anyhow::Context;
 use clap::Args;
@@ -15,6 +19,7 @@ use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, watch};
 
+const DATA_DIR: &str = "/var/lib/holdfast";
 /// Exit code after a storage failure. The supervisor should restart the node.
 const EXIT_STORAGE: u8 = 74;
 /// Stack size of worker threads.
@@ -22,7 +27,8 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 
 /// Run a server node.
 ///
-/// The first start bootstraps a single-node cluster (--address), or joins one with the command that
+/// At its first start, a node forms a cluster with the others of a bootstrap folder (--bootstrap).
+/// Without a folder, it creates a single-node cluster (--address), or joins one with the command that
 /// `holdfast cluster invite` prints (--join). The node starts sealed. Its data and its
 /// configuration, holdfast.toml, are in --data-dir, so later starts need no other flags. By
 /// default, clients use TCP port 8200, and peers use the next port over UDP.
@@ -35,8 +41,12 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 #[derive(Args)]
 pub(crate) struct ServerArgs {
     /// Data directory.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/holdfast")]
+    #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
     data_dir: PathBuf,
+    /// Folder from `holdfast cluster prepare`. With the default --data-dir, it is /etc/holdfast/bootstrap
+    /// if that exists. The node finds its own address in it, unless you pass --address.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["config", "token_file"])]
+    bootstrap: Option<PathBuf>,
     /// Address that this node advertises to clients and peers.
     // The ids of this and --token are those of flags for clients, which these replace.
     #[arg(long = "address", id = "addr", value_name = "HOST[:PORT]")]
@@ -76,7 +86,7 @@ pub(crate) struct ServerArgs {
     config: Option<PathBuf>,
     /// Validate the configuration, its environment variables and the files that it names, then
     /// exit. Changes nothing, and works while the node runs. It accepts all flags of the service,
-    /// but uses only --config and --data-dir.
+    /// and checks the bootstrap folder until the cluster has formed.
     #[arg(long)]
     pub(super) check: bool,
     /// The flag that all commands have: who issued the certificate of the API through which this node joins.
@@ -123,11 +133,11 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         signals::log_ignored(Some(rustix::process::Signal::HUP))?;
         signal(SignalKind::hangup())
     })?;
-    let config = match &args.config {
-        Some(file) => Some(Config::load(file)?),
-        None => runtime.block_on(first_start::prepare(args))?,
+    let prepared = match &args.config {
+        Some(file) => Some((Config::load(file)?, None)),
+        None => runtime.block_on(Box::pin(first_start::prepare(args)))?,
     };
-    let Some(mut config) = config else {
+    let Some((mut config, mut founder)) = prepared else {
         return Ok(ExitCode::SUCCESS);
     };
     runtime.block_on(async { holdfast_node::start_telemetry(&config) });
@@ -149,28 +159,25 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         config.join_identity.clone_from(&args.identity);
         let ended = runtime.block_on(async {
             let shutdown = systemd::ready_until(signals::shutdown()?);
-            anyhow::Ok(Box::pin(holdfast_node::run(config, shutdown, Arc::clone(&reload))).await?)
+            let node = holdfast_node::run(config, founder.clone(), shutdown, Arc::clone(&reload));
+            anyhow::Ok(Box::pin(node).await?)
         })?;
         match ended {
             Ended::Asked => return Ok(ExitCode::SUCCESS),
             Ended::Fatal(_) => return Ok(ExitCode::from(EXIT_STORAGE)),
             Ended::NotAdded(_) => {}
+            Ended::NotInvited if founder.is_some() => {}
             Ended::NotInvited => anyhow::bail!(
                 "this node has not joined the cluster, and its invitation is no longer valid. Run `holdfast cluster invite` \
                  on a member, and here the command that it prints"
             ),
         }
-        let again = runtime.block_on(async {
-            tokio::select! {
-                () = signals::shutdown()? => Ok(None),
-                again = first_start::start_over(args) => again.map(Some),
-            }
-        })?;
+        let again = runtime.block_on(Box::pin(first_start::prepare_again(args)))?;
         let Some(again) = again else {
             return Ok(ExitCode::SUCCESS);
         };
-        started.send_replace(again.clone());
-        config = again;
+        (config, founder) = again;
+        started.send_replace(config.clone());
     }
 }
 

@@ -1,10 +1,10 @@
 //! Keeps a node's certificates current: renews them, follows the further TLS names, and uses changed files.
 
-use crate::address::NodeAddress;
 use crate::config::{Config, ConfigError, TlsChoice};
 use crate::node_dir::certificate_file;
 use crate::start::load_identity;
 use holdfast_api::{ClientCerts, LiveTls, TlsFiles};
+use holdfast_bootstrap::NodeAddress;
 use holdfast_membership::ca::follower::NodeTrust;
 use holdfast_membership::ca::tls_names::{certificate_names, check_tls_names};
 use holdfast_membership::own_state::Certificates;

@@ -5,10 +5,12 @@
 //! whose addition was interrupted may have received entries and cannot be added any more, so it starts over with another id
 //! and an empty store.
 
-use crate::address::NodeAddress;
 use crate::config::{Member, TimingPreset, from_environment};
-use crate::node_dir::{NewNode, NodeDir, SetupError, certificate_file, check_flags, erase, merged};
+use crate::node_dir::{
+    NewNode, NodeDir, SetupError, certificate_file, check_flags, check_ports, erase, merged,
+};
 use crate::start::Ended;
+use holdfast_bootstrap::NodeAddress;
 use holdfast_client::{CallError, Client, ClientBuilder, Request};
 use holdfast_connectors::tls::ClientCas;
 use holdfast_consensus::Consensus;
@@ -45,6 +47,8 @@ struct Joining {
     api_authorities: String,
     address: String,
     region: String,
+    #[serde(default)]
+    zone: String,
     /// See [`JoinOptions::tls_names`].
     #[serde(default)]
     tls_names: Vec<String>,
@@ -60,6 +64,10 @@ pub struct JoinOptions {
     pub address: Option<NodeAddress>,
     /// Region of this node.
     pub region: String,
+    /// Its zone.
+    pub zone: String,
+    /// The key of a node that waits with a bootstrap folder. It already listens at its address.
+    pub key_pem: Option<Zeroizing<String>>,
     /// Further names for this node's certificate. It gets those that the invitation does not grant when it is unsealed.
     pub tls_names: Vec<String>,
     /// Who else may have issued the certificate of the member's API (PEM); can be empty. They are trusted only for the requests
@@ -108,13 +116,14 @@ impl NodeDir {
         let address: NodeAddress =
             joining.address.parse().map_err(|_| SetupError::Answer("address"))?;
         let key = NodeKey::load(&joining.key_pem)?;
-        let own = address.member(0, &joining.region);
+        let own = Member::at(&address, 0, &joining.region, &joining.zone);
         let request = json!({
             "token": joining.token,
             "certificate_request": key.request()?,
             "peer_address": own.peer_addr,
             "api_address": own.api_addr,
             "region": own.region,
+            "zone": own.zone,
         });
         let answer = match call(client(identity)?, &joining, request).await {
             Err(CallError::Refused(refusal)) if refusal.status == 403 => {
@@ -156,13 +165,16 @@ impl NodeDir {
             None => own_address(&options.via).await?,
         };
         // Before the invitation is used.
-        address.check_ports()?;
+        if options.key_pem.is_none() {
+            check_ports(&address)?;
+        }
         // The cluster knows a machine that asks again by its key.
         let earlier = self.earlier_attempt()?;
         let earlier = earlier.filter(|earlier| earlier.token == *options.token);
-        let key_pem = match earlier {
-            Some(earlier) => earlier.key_pem,
-            None => NodeKey::generate()?.to_pem().to_string(),
+        let key_pem = match (earlier, options.key_pem) {
+            (Some(earlier), _) => earlier.key_pem,
+            (None, Some(key_pem)) => key_pem.to_string(),
+            (None, None) => NodeKey::generate()?.to_pem().to_string(),
         };
         let joining = Joining {
             via,
@@ -171,6 +183,7 @@ impl NodeDir {
             ca_pem,
             address: address.to_string(),
             region: options.region,
+            zone: options.zone,
             tls_names: options.tls_names,
             api_authorities: options.api_authorities,
         };
@@ -234,7 +247,7 @@ async fn ask_to_join(
     Ok(Answer::Certified)
 }
 
-fn client(identity: &[PathBuf]) -> Result<ClientBuilder, SetupError> {
+pub(crate) fn client(identity: &[PathBuf]) -> Result<ClientBuilder, SetupError> {
     if identity.is_empty() {
         return Ok(Client::builder());
     }

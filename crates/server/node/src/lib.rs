@@ -1,11 +1,11 @@
 //! Runs a node: configuration, start, shutdown and logging.
 
-mod address;
 mod assembly;
 mod certificates;
 mod config;
 mod drill;
 mod faults;
+mod forming;
 mod join;
 mod monitor;
 mod node_dir;
@@ -22,7 +22,6 @@ mod traces;
 mod upkeep;
 mod volume;
 
-pub use address::{InvalidAddress, NodeAddress};
 pub use assembly::Assembly;
 pub use config::{
     ApiSection, AuditSection, ClusterSection, Config, ConfigError, Level, LimitSection, LogFormat,
@@ -31,6 +30,9 @@ pub use config::{
 };
 pub use config::{key_of_variable, variables_in_use};
 pub use drill::run_restore_drill;
+pub use forming::{ApplySetup, Founder, FounderOptions, check_bootstrap_file, wait_for_cluster};
+pub use holdfast_bootstrap::{InvalidAddress, NodeAddress};
+pub use holdfast_request::openapi_document;
 pub use join::JoinOptions;
 pub use node_dir::{NodeDir, SetupError};
 pub use preflight::Preflight;

@@ -8,18 +8,19 @@
 //! <dir>/node.pem        certificate and key of the node
 //! <dir>/client-ca.pem   CAs of clients, if the node joined through a member that requires mutual TLS
 //! <dir>/joining.json    how to go on joining a cluster; erased when the node is a member
+//! <dir>/bootstrap.json  how far the node is with a bootstrap folder; see `forming/`
 //! <dir>/data            the store
 //! <dir>/audit           files of audit devices
 //! <dir>/backups         scheduled snapshots, and states that were replaced by one
 //! ```
 
-use crate::address::NodeAddress;
 use crate::config::{
     ApiSection, AuditSection, ClusterSection, Config, ConfigError, LogSection, Member, MembersFile,
     NodeSection, PeerSection, SnapshotSection, TelemetrySection, TimingPreset, TlsChoice, TlsFiles,
     variables_in_use,
 };
 use holdfast_barrier::{Environment as _, SystemEnvironment};
+use holdfast_bootstrap::{Folder, FolderError, NodeAddress};
 use holdfast_client::{BuildError, CallError};
 use holdfast_membership::ca::tls_names::{certificate_names, check_tls_names};
 use holdfast_membership::members::CERTIFICATE_LIFETIME;
@@ -30,14 +31,15 @@ use holdfast_types::NodeId;
 use serde::Deserialize;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use toml::Spanned;
 use zeroize::Zeroizing;
 
 /// Name of a cluster that is created without a configuration. Its authority distinguishes it from others.
-const CLUSTER_NAME: &str = "holdfast";
+pub(crate) const CLUSTER_NAME: &str = "holdfast";
 const CLIENT_CA_FILE: &str = "client-ca.pem";
 
 /// Why the files of a node could not be created.
@@ -76,6 +78,12 @@ pub enum SetupError {
     /// The existing configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// The bootstrap folder is invalid.
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    /// The API port cannot be opened.
+    #[error(transparent)]
+    Api(#[from] holdfast_api::BindError),
     /// Another program uses the port, or this machine has another address.
     #[error("cannot listen on {address}; choose another address with --address")]
     Port {
@@ -120,8 +128,12 @@ pub enum SetupError {
 }
 
 /// The directory of a node.
-#[derive(Clone, Debug)]
-pub struct NodeDir(PathBuf);
+#[derive(Clone)]
+pub struct NodeDir {
+    path: PathBuf,
+    /// Has settings for the configuration of a new node.
+    folder: Option<Arc<Folder>>,
+}
 
 /// What a new node's files contain.
 pub(crate) struct NewNode {
@@ -143,17 +155,45 @@ pub(crate) struct NewNode {
     pub(crate) client_ca_pem: Option<String>,
 }
 
+impl NewNode {
+    /// The first node of a cluster, without certificates.
+    pub(crate) fn first(address: &NodeAddress, own: Member) -> Self {
+        Self {
+            id: own.id,
+            cluster: CLUSTER_NAME.to_owned(),
+            timing: TimingPreset::Lan,
+            home_region: String::new(),
+            read_leases: false,
+            read_lease_holders: Vec::new(),
+            read_lease_regions: Vec::new(),
+            client_ca_pem: None,
+            members: vec![own],
+            address: address.clone(),
+            tls_names: Vec::new(),
+            invitation: None,
+            ca_pem: String::new(),
+            cert_pem: String::new(),
+        }
+    }
+}
+
 impl NodeDir {
     /// A directory, which need not exist.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        Self(path.into())
+        Self { path: path.into(), folder: None }
+    }
+
+    /// A node that is created in the directory gets the settings of this bootstrap folder.
+    #[must_use]
+    pub fn with_folder(self, folder: Arc<Folder>) -> Self {
+        Self { folder: Some(folder), ..self }
     }
 
     /// Path of a file in the directory.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.path.join(name)
     }
 
     /// Refuses the node of another user, who could not read the files that this one writes.
@@ -173,7 +213,7 @@ impl NodeDir {
                 }
             }
         }
-        Ok(holdfast_store::check_owner(&self.0)?)
+        Ok(holdfast_store::check_owner(&self.path)?)
     }
 
     /// An error must not count as absence: the files of a node would be replaced by those of a new one.
@@ -193,13 +233,13 @@ impl NodeDir {
 
     /// A node of format 0 has a configuration file elsewhere. No new node is created beside its data.
     fn check_not_a_store(&self) -> Result<(), SetupError> {
-        for dir in [self.0.clone(), self.file("data")] {
+        for dir in [self.path.clone(), self.file("data")] {
             if let Some(needed) = holdfast_format0::detect(&dir)? {
                 return Err(SetupError::Format0(needed));
             }
         }
         if self.has(&self.file("store-id"))? {
-            return Err(SetupError::DataDirectory(self.0.clone()));
+            return Err(SetupError::DataDirectory(self.path.clone()));
         }
         Ok(())
     }
@@ -216,29 +256,30 @@ impl NodeDir {
     ) -> Result<(), SetupError> {
         check_flags(tls_names)?;
         self.prepare()?;
-        address.check_ports()?;
+        check_ports(address)?;
         let authority = ClusterAuthority::generate(CLUSTER_NAME)?;
+        self.create_with(&authority, address, Member::at(address, 1, region, ""), tls_names)
+    }
+
+    /// Creates the first node of a cluster with this CA.
+    pub(crate) fn create_with(
+        &self,
+        authority: &ClusterAuthority,
+        address: &NodeAddress,
+        own: Member,
+        tls_names: &[String],
+    ) -> Result<(), SetupError> {
         let key = NodeKey::generate()?;
         let request = CertificateRequest::parse(&key.request()?)?;
         let names = certificate_names(address.host(), tls_names);
-        let id = NodeId(1);
+        let id = NodeId(own.id);
         let cert_pem = authority.certify_node(&request, id, &names, CERTIFICATE_LIFETIME)?;
         self.write_secret("ca.key", authority.key_pem().as_bytes())?;
         let mut node = NewNode {
-            id: id.0,
-            cluster: CLUSTER_NAME.to_owned(),
-            timing: TimingPreset::Lan,
-            home_region: String::new(),
-            read_leases: false,
-            read_lease_holders: Vec::new(),
-            read_lease_regions: Vec::new(),
-            client_ca_pem: None,
-            members: vec![address.member(id.0, region)],
-            address: address.clone(),
             tls_names: tls_names.to_vec(),
-            invitation: None,
             ca_pem: authority.cert_pem().to_owned(),
             cert_pem,
+            ..NewNode::first(address, own)
         };
         // Nodes that join write these to their files, so a start without the variables must not make this node differ.
         let cluster = configuration(&node).with_variables()?.cluster;
@@ -289,24 +330,24 @@ impl NodeDir {
     /// Creates the directory, and refuses one that has data of a node.
     pub(crate) fn prepare(&self) -> Result<(), SetupError> {
         if self.has(&self.file("data/store-id"))? {
-            return Err(SetupError::NoConfiguration(self.0.clone()));
+            return Err(SetupError::NoConfiguration(self.path.clone()));
         }
         // A failed join deletes this directory, so all of it must be the node's.
         let data = self.file("data");
         if self.has(&data)? && self.at(&data, std::fs::read_dir(&data))?.next().is_some() {
             return Err(SetupError::Occupied(data));
         }
-        let elsewhere = crate::config::data_dir_from_environment().map(|dir| self.0.join(dir));
+        let elsewhere = crate::config::data_dir_from_environment().map(|dir| self.path.join(dir));
         if let Some(dir) = elsewhere
             && self.has(&dir.join("store-id"))?
         {
             return Err(SetupError::NoConfiguration(dir));
         }
-        if !self.has(&self.0)? {
-            self.at(&self.0, std::fs::create_dir_all(&self.0))?;
+        if !self.has(&self.path)? {
+            self.at(&self.path, std::fs::create_dir_all(&self.path))?;
             // Clients on this machine read ca.pem. Everything else is readable only by this user.
             let mode = Permissions::from_mode(0o755);
-            self.at(&self.0, std::fs::set_permissions(&self.0, mode))?;
+            self.at(&self.path, std::fs::set_permissions(&self.path, mode))?;
         }
         Ok(())
     }
@@ -327,6 +368,9 @@ impl NodeDir {
         // The certificate names the loopback addresses, and one of them is the CLI's default.
         let listen = config.api.listen.ip();
         config.api.loopback = !listen.is_unspecified() && !listen.is_loopback();
+        if let Some(folder) = &self.folder {
+            config = crate::forming::with_settings(config, folder)?;
+        }
         self.write_secret("holdfast.toml", config.to_toml().as_bytes())
     }
 
@@ -344,7 +388,7 @@ impl NodeDir {
         Ok(())
     }
 
-    fn remove(&self, name: &str) -> Result<(), SetupError> {
+    pub(crate) fn remove(&self, name: &str) -> Result<(), SetupError> {
         let path = self.file(name);
         let removed = if path.is_dir() {
             std::fs::remove_dir_all(&path)
@@ -360,6 +404,18 @@ impl NodeDir {
     pub(crate) fn at<T>(&self, path: &Path, done: io::Result<T>) -> Result<T, SetupError> {
         done.map_err(|source| SetupError::File { path: path.to_owned(), source })
     }
+}
+
+/// Whether this machine can listen at an address, for clients and for nodes.
+pub(crate) fn check_ports(address: &NodeAddress) -> Result<(), SetupError> {
+    let ip = address.listen_ip();
+    let failed = |port| {
+        let address = SocketAddr::new(ip, port);
+        move |source| SetupError::Port { address, source }
+    };
+    TcpListener::bind((ip, address.port())).map_err(failed(address.port()))?;
+    UdpSocket::bind((ip, address.peer_port())).map_err(failed(address.peer_port()))?;
+    Ok(())
 }
 
 /// The display name of a cluster that this node initializes without one: `cluster.name`, made unique unless an operator
@@ -440,7 +496,7 @@ pub(crate) fn erase(path: &Path) -> io::Result<()> {
     File::open(path.parent().unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
-fn configuration(node: &NewNode) -> Config {
+pub(crate) fn configuration(node: &NewNode) -> Config {
     let bundle = || PathBuf::from("node.pem");
     let listen = node.address.listen_ip();
     Config {

@@ -7,6 +7,7 @@ use crate::certificates::{api_files, now_s};
 use crate::config::{Config, OPEN_FILES_MIN};
 use crate::reload::without_excerpt;
 use crate::start::{StartError, load_identity};
+use holdfast_bootstrap::{Folder, INVITATION_FILE, NodeAddress};
 use holdfast_connectors::seal::{Seal, check_secret_file};
 use holdfast_transport::certificate_expires_at;
 use rustix::fs::{Access, access};
@@ -60,6 +61,54 @@ impl Preflight {
             }
         }
         found
+    }
+
+    /// Checks what a node that does not exist yet would need on this machine, with the settings of a bootstrap folder.
+    pub async fn of_folder(folder: &Folder, address: &NodeAddress) -> Self {
+        let mut found = Self::default();
+        let mut config = match crate::forming::future_config(folder, address) {
+            Ok(config) => config,
+            Err(error) => return Self { errors: vec![with_causes(&error)], ..found },
+        };
+        config.cluster.members_file = None;
+        if let Some(files) = api_files(&config).filter(|files| files.key_file.is_absolute())
+            && let Err(error) = files.check()
+        {
+            found.fail("api.tls", &error);
+        }
+        found.proxies(&config);
+        found.errors.extend(config.holders.webhook_problem().map(|why| format!("holders: {why}")));
+        if let Ok(all) = Value::try_from(&config) {
+            found.references("", &all);
+        }
+        found.key_files(&config).await;
+        for text in found.errors.iter_mut().chain(&mut found.warnings) {
+            if let Some((key, why)) = text.split_once(": ") {
+                *text = folder.source.error(key, why).to_string();
+            }
+        }
+        found.errors.extend(config.ignored_variables);
+        found.open_files();
+        found
+    }
+
+    /// A node that joins a cluster that exists needs neither the key nor an unexpired file.
+    pub fn check_bootstrap_key(&mut self, folder: &Folder, address: &NodeAddress) {
+        let is_listed = folder.listed(address).is_some();
+        let may_join = !is_listed
+            || folder.file.join.is_some() && folder.ca_file().exists()
+            || folder.path.join(INVITATION_FILE).exists();
+        let mut faults = Vec::from_iter(crate::forming::private_key(folder).err());
+        if crate::forming::time_left(folder).is_none() {
+            let text = "has passed; for a new cluster, run `holdfast cluster prepare --renew`";
+            faults.push(folder.source.error("bootstrap.expires", text).to_string());
+        }
+        if may_join { &mut self.warnings } else { &mut self.errors }.extend(faults);
+        if !is_listed {
+            let text =
+                format!("{address} is not listed, so it can only join a cluster that exists");
+            self.warnings.push(folder.source.error("bootstrap.node", &text).to_string());
+        }
     }
 
     fn fail(&mut self, key: &str, error: &dyn Error) {
@@ -197,7 +246,7 @@ fn check_writable(directory: &Path) -> Result<(), String> {
         .map_err(|error| format!("cannot write to {}: {error}", existing.display()))
 }
 
-fn with_causes(error: &dyn Error) -> String {
+pub(crate) fn with_causes(error: &dyn Error) -> String {
     let mut texts = vec![error.to_string()];
     let mut cause = error.source();
     while let Some(next) = cause {

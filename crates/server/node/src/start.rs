@@ -6,6 +6,7 @@
 use crate::assembly::Assembly;
 use crate::certificates::{Renewal, api_files};
 use crate::config::{Config, ConfigError, DescriptorBudget, OPEN_FILES_MIN, TimingPreset};
+use crate::forming::Founder;
 use crate::join;
 use crate::node_dir::first_display_name;
 use crate::settings::LiveSettings;
@@ -172,6 +173,7 @@ impl Drop for RaftThreads {
 /// When it cannot start; nothing is left running then.
 pub async fn run(
     config: Config,
+    founder: Option<Arc<Founder>>,
     asked: impl Future<Output = ()> + Send,
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
@@ -181,7 +183,7 @@ pub async fn run(
     // writes files there.
     let port = open_peer_port(&config).await?;
     let raft_threads = RaftThreads::start()?;
-    let ended = run_with(&raft_threads, config, &port, asked, reload).await;
+    let ended = run_with(&raft_threads, config, founder, &port, asked, reload).await;
     raft_threads.stop().await;
     ended
 }
@@ -210,6 +212,7 @@ async fn open_peer_port(config: &Config) -> Result<UdpSocket, StartError> {
 async fn run_with(
     raft_threads: &RaftThreads,
     config: Config,
+    founder: Option<Arc<Founder>>,
     port: &UdpSocket,
     asked: impl Future<Output = ()> + Send,
     reload: Arc<Notify>,
@@ -237,6 +240,9 @@ async fn run_with(
         transport,
     };
     upkeep.prepare().await;
+    if let Some(founder) = founder {
+        background.spawn(founder.attach(&node.service, &upkeep.config));
+    }
     background.spawn(upkeep.run(reload));
 
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();

@@ -122,6 +122,17 @@ fn lines(section: &LogSection) -> BoxedLayer {
     }
 }
 
+/// The log of a node that has no configuration file yet.
+pub(crate) fn early_log(section: &LogSection) -> tracing::Dispatch {
+    let filter = Levels::all(severity(section.level)).filter();
+    let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(false);
+    let lines = match section.format {
+        LogFormat::Text => lines.with_filter(filter).boxed(),
+        LogFormat::Json => lines.json().with_filter(filter).boxed(),
+    };
+    Registry::default().with(lines).into()
+}
+
 /// One list of layers, each with a filter. With `and_then`, the maximum level would be that of the monitors, which is off. An
 /// `Option` as a layer has no filter, so spans would be created that nothing records.
 pub(crate) fn subscriber(

@@ -18,6 +18,7 @@ pub use limits::LimitSection;
 
 use crate::join::JOINING_FILE;
 use environment::Environment;
+use holdfast_bootstrap::NodeAddress;
 use holdfast_ceremonies::holders::webhook::HolderSettings;
 use holdfast_connectors::outbound::{ProxyError, Rules};
 use holdfast_connectors::seal::Seal;
@@ -210,6 +211,19 @@ pub struct Member {
     /// serves reads and forwards writes, but does not count toward the quorum. Autopilot does not promote it.
     #[serde(default = "votes")]
     pub voter: bool,
+}
+
+impl Member {
+    pub(crate) fn at(address: &NodeAddress, id: u64, region: &str, zone: &str) -> Self {
+        Self {
+            id,
+            peer_addr: address.peer(),
+            api_addr: address.url(),
+            region: region.to_owned(),
+            zone: zone.to_owned(),
+            voter: true,
+        }
+    }
 }
 
 const fn votes() -> bool {
@@ -474,6 +488,12 @@ impl Config {
     }
 
     fn resolve(&mut self, folder: &Path) {
+        for path in self.paths().into_iter().filter(|path| path.is_relative()) {
+            *path = folder.join(&*path);
+        }
+    }
+
+    pub(crate) fn paths(&mut self) -> Vec<&mut PathBuf> {
         let mut paths = vec![
             &mut self.node.data_dir,
             &mut self.peer.ca_file,
@@ -494,11 +514,7 @@ impl Config {
         paths.extend(&mut self.holders.webhook_ca_file);
         paths.extend(&mut self.snapshots.directory);
         paths.extend(self.seals.iter_mut().flat_map(Seal::paths));
-        for path in paths {
-            if path.is_relative() {
-                *path = folder.join(&*path);
-            }
-        }
+        paths
     }
 
     /// The address on which this node listens for others. The configuration must have been checked.
