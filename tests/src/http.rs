@@ -49,6 +49,14 @@ impl Http {
         Self::with_timeouts(base_url, Some(ca), time, time)
     }
 
+    /// A client that accepts any certificate.
+    pub(crate) fn unverified(base_url: &str) -> Self {
+        let plain = Self::new(base_url);
+        let builder = reqwest::Client::builder().timeout(Duration::from_secs(10)).no_proxy();
+        let builder = builder.tls_certs_only([]).tls_danger_accept_invalid_certs(true);
+        Self { client: builder.build().expect("an HTTP client"), ..plain }
+    }
+
     fn with_timeouts(base_url: &str, ca: Option<&str>, connect: Duration, total: Duration) -> Self {
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let ca =

@@ -38,6 +38,24 @@ fn built(variable: &str, file: &str, package: &str) -> PathBuf {
     found.unwrap_or_else(|| panic!("build {file} first: cargo build -p {package}"))
 }
 
+/// A server without a key must find neither the user's cloud credentials nor a metadata service.
+pub(crate) fn without_cloud_identity(command: &mut Command) {
+    for (name, _) in std::env::vars_os() {
+        let prefixes = ["AWS_", "AZURE_", "IDENTITY_", "MSI_"];
+        let text = name.to_string_lossy();
+        if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
+            command.env_remove(&name);
+        }
+    }
+    command.env("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential");
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
+    command.env("AWS_CONFIG_FILE", "/dev/null");
+    command.env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
+    command.env_remove("GOOGLE_APPLICATION_CREDENTIALS");
+    command.env("CLOUDSDK_CONFIG", "/dev/null");
+    command.env("NO_GCE_CHECK", "true");
+}
+
 /// A node: its files and its process, if running.
 pub struct Node {
     /// Id, from 1.
@@ -83,21 +101,7 @@ impl Node {
                 command
             }
         };
-        // A mount without a key must find neither the user's cloud credentials nor a metadata service.
-        for (name, _) in std::env::vars_os() {
-            let prefixes = ["AWS_", "AZURE_", "IDENTITY_", "MSI_"];
-            let text = name.to_string_lossy();
-            if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
-                command.env_remove(&name);
-            }
-        }
-        command.env("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential");
-        command.env("AWS_EC2_METADATA_DISABLED", "true");
-        command.env("AWS_CONFIG_FILE", "/dev/null");
-        command.env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
-        command.env_remove("GOOGLE_APPLICATION_CREDENTIALS");
-        command.env("CLOUDSDK_CONFIG", "/dev/null");
-        command.env("NO_GCE_CHECK", "true");
+        without_cloud_identity(&mut command);
         let process = command
             .args(["server", "--die-with-parent", "--config"])
             .arg(&self.config)

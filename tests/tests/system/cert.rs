@@ -15,7 +15,7 @@ pub(crate) fn new_ca() -> CertifiedIssuer<'static, KeyPair> {
 }
 
 /// An authority and a client with a certificate from it, as PEM with the key.
-fn authority_and_client(name: &str) -> (String, String) {
+pub(crate) fn authority_and_client(name: &str) -> (String, String) {
     let authority = new_ca();
     let mut client = CertificateParams::new(Vec::new()).expect("no names");
     client.distinguished_name.push(DnType::CommonName, name);

@@ -1,6 +1,7 @@
 //! What operators diagnose and configure a node with: its log, `monitor`, `debug`, environment variables and
 //! `server --check`.
 
+mod open_files;
 mod together;
 
 use crate::members::Machine;
