@@ -96,7 +96,7 @@ fn deb(names: &Names) -> Result<()> {
     let install = "dpkg --no-triggers --install /tmp/artifact";
     root.run(install)?;
     let server = root.check_unit("/usr")?;
-    let cluster = Cluster::start(&root, "holdfast:holdfast", &server)?;
+    let cluster = Cluster::form(&root, &server)?;
     let settings = root.0.join("etc/holdfast/holdfast.env");
     ensure!(fs::metadata(&settings)?.mode() & 0o077 == 0);
     write(&settings, "SERVER_FLAGS=edited\n")?;
@@ -254,7 +254,47 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    /// Follows `docs/operations/deploy.md`, and stores a secret.
+    /// Follows `docs/operations/deploy.md`, and the administrator stores a secret.
+    fn form(root: &'a Root, server: &str) -> Result<Self> {
+        let mut cluster = Self { root, nodes: Vec::new(), token: String::new() };
+        let mut prepare = "cluster prepare /tmp/prod --admin anna --no-backup".to_owned();
+        for (node, holder) in NODES.iter().zip(["a", "b", "c"]) {
+            let enroll = format!("ceremony enroll --name {holder} --out /tmp/{holder}");
+            prepare += &format!(" --node {node} --holder {}", cluster.cli(0, &enroll)?.trim());
+        }
+        let link = cluster.json(0, &prepare)?["links"]["anna"].take();
+        let (_, code) = link.as_str().and_then(|it| it.split_once('#')).context("no link")?;
+        root.run("cp -rT /tmp/prod /etc/holdfast/bootstrap")?;
+        let unit = root.run(&format!("cat /usr/{UNIT}"))?;
+        let before = unit.lines().find_map(|line| line.strip_prefix("ExecStartPre=-+"));
+        output(root.command("0:0", "sh -c").arg(before.context("no ExecStartPre")?))?;
+        for (node, address) in NODES.iter().enumerate() {
+            let mut command =
+                root.command("holdfast:holdfast", &format!("{server} --address {address}"));
+            if node > 0 {
+                command.args([
+                    &format!("--data-dir=/tmp/node{node}"),
+                    "--bootstrap=/etc/holdfast/bootstrap",
+                ]);
+            }
+            cluster.nodes.push(command.spawn()?);
+        }
+        cluster.cli(0, "cluster fetch-ca /tmp/prod --timeout 1m")?;
+        for holder in ["a", "b"] {
+            cluster.cli(1, &format!("operator unseal --key /tmp/{holder} --yes"))?;
+        }
+        until(|| cluster.cli(2, "status"))?;
+        cluster.cli(
+            2,
+            &format!("write auth/userpass/password/anna password={code} new_password=packaged"),
+        )?;
+        let login = "write --field token auth/userpass/login/anna password=packaged";
+        cluster.token = cluster.cli(2, login)?.trim().to_owned();
+        cluster.cli(1, "kv put secret/app password=packaged")?;
+        Ok(cluster)
+    }
+
+    /// Follows `docs/operations/invitations.md`, and stores a secret.
     fn start(root: &'a Root, user: &str, server: &str) -> Result<Self> {
         let mut cluster = Self { root, nodes: Vec::new(), token: String::new() };
         cluster.add_node(user, server)?;
