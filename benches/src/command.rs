@@ -102,6 +102,8 @@ enum Part {
     Migrate,
     /// The table of keys, the search and the access review, with 10,000 secrets and 200 people.
     Team,
+    /// The time in which three nodes form a cluster from a bootstrap folder.
+    Forming,
     /// With `--publish`, only rewrites the manual.
     Nothing,
 }
@@ -185,6 +187,7 @@ async fn measure(part: Part, args: &Args, results: &mut BenchResults) -> anyhow:
         Part::BackupCost => backup::measure_cost(span, results).await?,
         Part::Migrate => migrate::measure(&args.vault, &args.migrate, results).await?,
         Part::Team => crate::team::measure(plan, results).await?,
+        Part::Forming => crate::forming::measure(plan, results).await?,
         Part::Nothing => {}
     }
     Ok(())

@@ -12,6 +12,7 @@ mod disk;
 mod engines;
 mod etcd;
 mod failover;
+mod forming;
 mod growth;
 mod instructions;
 mod kv;
