@@ -122,6 +122,21 @@ async fn join(core: &Core, own_state: &OwnState, fields: &Fields) -> Result<Repl
     }
 }
 
+/// With a mistyped ID, autopilot would remove a healthy member, and keep the one whose machine was emptied.
+fn check_replaced(status: &ReplicaStatus, plan: Plan, guest: &Guest) -> Result<(), Refusal> {
+    let there = || status.members.iter().filter(|one| one.peer_addr == guest.peer_addr);
+    match (plan.replaces, there().find(|one| one.voter)) {
+        (Some(node), Some(other)) if there().all(|one| one.id.0 != node) => {
+            let text = format!(
+                "the invitation replaces node {node}, but this address is that of node {0}; run `holdfast operator members replace {0}`",
+                other.id.0
+            );
+            Err(Refusal::Invalid(text))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The new node inherits the settings that this node runs with.
 async fn identify(
     core: &Core,
@@ -145,6 +160,7 @@ async fn identify(
             let text = format!("a cluster has at most {NODES_MAX} nodes");
             return Err(Refusal::Invalid(text));
         }
+        check_replaced(&status, plan, &guest)?;
         let mut plans = plans::load(&mut txn)?;
         plans.set(guest.node, plan);
         if let Some(before) = before {

@@ -124,7 +124,7 @@ pub(crate) async fn invite(
     }
     let until = plain_text(&made["expire_time"]);
     session.out.line(&format!(
-        "Run this on the new machine before {until}, as the user of its service. It works once.\n\n  sudo -u holdfast {command}\n\nAdd --address with the machine's DNS name. Otherwise the node chooses an IP address, which cannot be changed later.\nWhen it has joined, key holders unseal it through any node: holdfast operator unseal{warning}{note}"
+        "Run this on the new machine before {until}, as the user of its service. It works once.\n\n  sudo -u holdfast {command}\n\nAdd --address with the machine's DNS name. Otherwise the node chooses an IP address, which cannot be changed later.\nOn a machine with a bootstrap folder, save the token as the file `invitation` in that folder instead.\nWhen it has joined, key holders unseal it through any node: holdfast operator unseal{warning}{note}"
     ))
 }
 

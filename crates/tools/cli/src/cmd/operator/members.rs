@@ -101,12 +101,13 @@ async fn change(session: &Session, path: &str, node: u64, done: &str) -> Result<
 async fn replace(session: &Session, node: u64, names: TlsNames) -> Result<(), Failure> {
     let status = session.get("sys/ha-status").await?;
     let nodes = elements(&status["nodes"]);
-    if !nodes.iter().any(|member| member["node_id"] == node) {
+    let Some(old) = nodes.iter().find(|member| member["node_id"] == node) else {
         let text = format!(
             "node {node} is not a member. `holdfast operator members` lists them; `holdfast cluster invite` adds a new one"
         );
         return Err(Failure::local(text));
-    }
+    };
+    let address = plain_text(&old["api_address"]);
     let members = read_members(session, &status).await?;
     // Nobody can join while there is no majority.
     let machine = if ClusterHealth::of(&members).without(&[node]).can_stop {
@@ -114,8 +115,9 @@ async fn replace(session: &Session, node: u64, names: TlsNames) -> Result<(), Fa
     } else {
         "Until then, the cluster needs the old node for quorum: keep it running."
     };
-    let note =
-        format!("\n\nAutopilot removes node {node} once the new node has caught up. {machine}");
+    let note = format!(
+        "\n\nAutopilot removes node {node} once the new node has caught up. Its address is {address}.\n{machine}"
+    );
     invite(session, json!({ "replaces": node }), names, &note).await
 }
 
