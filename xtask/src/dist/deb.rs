@@ -1,5 +1,6 @@
 //! Makes the Debian package from the tarball's files and those in `packaging/`.
 
+use std::env::consts::ARCH;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -76,7 +77,9 @@ fn version(commit: &Commit) -> String {
 fn libraries(dist: &mut Dist<'_>, binary: &Path) -> Result<String> {
     // dpkg-shlibdeps runs only in a source package.
     write(&dist.work.join("debian/control"), "Source: holdfast\n")?;
-    let output = dist.run(Command::new("dpkg-shlibdeps").arg("-O").arg(binary))?;
+    // A compiler from outside Debian brings its own copies of the runtime libraries, which belong to no package.
+    let own = ["/usr/lib", "/lib"].map(|dir| format!("-l{dir}/{ARCH}-linux-gnu"));
+    let output = dist.run(Command::new("dpkg-shlibdeps").arg("-O").args(own).arg(binary))?;
     let list = output.trim().strip_prefix("shlibs:Depends=");
     Ok(list.context("dpkg-shlibdeps found no library")?.to_owned())
 }
