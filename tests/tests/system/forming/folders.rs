@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 /// A file, a text in it or nothing for its end, the replacement, and a part of the error.
 const FAULTS: &[(&str, &str, &str, &str)] = &[
     ("bootstrap.toml", "threshold = 2", "threshold = 4 # HERE", "must be from 2 to"),
-    ("bootstrap.toml", "threshold = 2", "threshold = \"canary\" # HERE", "expected u8"),
+    ("bootstrap.toml", "threshold = 2", "threshold = \"canary\" # HERE", "expected a number"),
     ("bootstrap.toml", "threshold = 2", "treshold = 2 # HERE", "unknown field"),
     ("bootstrap.toml", "threshold = 2", "threshold = canary # HERE", "quoted"),
     ("bootstrap.toml", "\"b=age1", "\"b=canary\", # HERE age1", "holders[1]"),
@@ -18,6 +18,12 @@ const FAULTS: &[(&str, &str, &str, &str)] = &[
         "s3://backups/holdfast\"",
         "s3://backups/other\" # HERE",
         "no snapshot schedule",
+    ),
+    (
+        "setup/secrets.hcl",
+        "",
+        "path \"sys/namespaces/a\" {}\nsecrets \"a/kv\" { type = \"kv\" } # HERE",
+        "root namespace",
     ),
     ("bootstrap.toml", "", "[node] # HERE\nid = 7", "set by each node"),
     ("bootstrap.toml", "", "[log]\nlevle = \"canary\" # HERE", "unknown field"),
@@ -141,4 +147,44 @@ async fn refused_flags_write_nothing() {
         assert!(error.contains(why), "{flags}: {error}");
         assert_eq!(contents(), before);
     }
+}
+
+#[tokio::test]
+async fn incomplete_folder_is_refused() {
+    let site = FormingSite::prepare("").await;
+    let folder = site.home().join("prod");
+    for (name, moved, why) in [
+        ("setup/policies/admin.hcl", "admin", "has a policy"),
+        ("setup/admins", "admins", "has a policy"),
+        ("setup/secrets.hcl", "secrets.hcl", "move it into setup/"),
+    ] {
+        fs::rename(folder.join(name), folder.join(moved)).unwrap();
+        for error in [site.attempt("cluster prepare prod").await, check(&site)] {
+            assert!(error.as_ref().unwrap_err().contains(why), "{error:?}");
+        }
+        fs::rename(folder.join(moved), folder.join(name)).unwrap();
+    }
+    site.append(
+        "bootstrap.toml",
+        "[bootstrap.join]\nmethod = 'cert'\nconfig = { client_cert = 'a' }",
+    );
+    assert!(check(&site).unwrap_err().contains("config.client_cert: cannot read"));
+}
+
+#[tokio::test]
+async fn git_gets_only_the_public_files() {
+    let site = FormingSite::prepare("").await;
+    site.append("seal.key", "canary");
+    site.append("hook", "canary");
+    let git = |line: &str| {
+        let mut command = std::process::Command::new("git");
+        printed(
+            &command.args(line.split(' ')).current_dir(site.home().join("prod")).output().unwrap(),
+        )
+    };
+    git("init --quiet");
+    let files = git("ls-files --others --exclude-standard");
+    let names: std::collections::BTreeSet<_> =
+        files.lines().filter_map(|it| it.split('/').next()).collect();
+    assert_eq!(Vec::from_iter(names), [".gitignore", "bootstrap.toml", "invitations", "setup"]);
 }

@@ -133,11 +133,30 @@ async fn one_round_of_holders_gives_a_production_cluster() {
     site.log_in(1).await;
 }
 
+const MISTAKES: &str = r#"
+auth "approle" {}
+secrets "keys" { type = "pki" }
+path "auth/approle/role/oops" { token_policies = ["admin"] }
+path "auth/approle/role/web" { token_policies = ["admin"] token_ttl = "1h" }
+path "auth/token/roles/oops" { allowed_policies = ["admin"] }
+path "sys/namespaces/oops" {}
+path "identity/oidc/config" { issuer = "https://oops.example" }
+path "identity/entity/name/oops" { policies = ["admin"] }
+path "identity/entity/name/ben" { aliases = { userpass = "oops" } }
+"#;
+const CORRECTED: &str = r#"
+auth "approle" {}
+secrets "keys" { type = "transit" }
+path "auth/approle/role/web" { token_ttl = "1h" }
+path "identity/entity/name/ben" {}
+"#;
+
 #[tokio::test]
 async fn failed_setup_names_its_object_and_serves_nobody() {
     let (mut site, bucket) = site_with_backup().await;
-    let role = r#"path "auth/token/roles/web" { token_type = "none" }"#;
+    let role = r#"path "identity/group/name/web" { type = "none" }"#;
     site.append("setup/role.hcl", &format!("# A role.\n{role}"));
+    site.append("setup/early.hcl", MISTAKES);
     bucket.state().fault =
         Some(Box::new(|request| (request.method != "GET").then(|| (403, String::new()))));
     site.start_all();
@@ -154,7 +173,7 @@ async fn failed_setup_names_its_object_and_serves_nobody() {
         let status = site.attempt("status").await.unwrap_err();
         assert!(status.starts_with("exit 2") && status.contains("Waits for"), "{status}");
     };
-    serves_nobody("role.hcl, line 2: auth/token/roles/web").await;
+    serves_nobody("role.hcl, line 2: identity/group/name/web").await;
 
     let file = site.home().join("prod/setup/role.hcl");
     for (reference, why) in [
@@ -164,19 +183,31 @@ async fn failed_setup_names_its_object_and_serves_nobody() {
         ),
         (r#"file = "../bootstrap.key""#, "../bootstrap.key is outside this directory"),
     ] {
-        fs::write(
-            &file,
-            role.replace("token_type = \"none\"", &format!("path_suffix = {{ {reference} }}")),
-        )
-        .unwrap();
+        fs::write(&file, role.replace("\"none\"", &format!("{{ {reference} }}"))).unwrap();
         serves_nobody(why).await;
     }
 
     fs::remove_file(file).unwrap();
+    let early = site.home().join("prod/setup/early.hcl");
+    fs::write(&early, CORRECTED).unwrap();
+    serves_nobody("has written identity/oidc/config, which cannot be deleted").await;
+    site.append("setup/early.hcl", r#"path "identity/oidc/config" { issuer = "" }"#);
     serves_nobody("the first snapshot of schedule continuous has failed").await;
     bucket.state().fault = None;
     site.await_service().await;
-    site.accept_link().await;
+    let admin = site.accept_link().await;
+    for gone in [
+        "auth/approle/role/oops",
+        "auth/token/roles/oops",
+        "sys/namespaces/oops",
+        "identity/entity/name/oops",
+    ] {
+        admin.get(gone).await.expect(404);
+    }
+    assert_eq!(admin.data("auth/approle/role/web").await["token_policies"], json!([]));
+    assert_eq!(admin.data("identity/entity/name/ben").await["aliases"], json!([]));
+    assert_eq!(admin.data("sys/mounts/keys").await["type"], "transit");
+    site.run("diff prod/setup").await;
 }
 
 #[tokio::test]
@@ -235,6 +266,10 @@ async fn used_key_restores_but_admits_nobody() {
     site.machines[2].lose_disk();
     site.machines[2].start();
     site.machines[2].waits_for("an invitation in").await;
+    let wrong = site.log_in(0).await.write("sys/cluster/invite", json!({ "replaces": 1 })).await;
+    site.append("invitation", wrong["data"]["token"].as_str().unwrap());
+    site.machines[2].waits_for("replaces node 1, but this address is that of node").await;
+    fs::remove_file(site.home().join("prod/invitation")).unwrap();
 
     site.machines.iter_mut().for_each(|machine| machine.lose_disk());
     let file = site.home().join("prod/bootstrap.toml");

@@ -1,8 +1,9 @@
-//! With an automatic seal and a login, machines are replaced without a person.
+//! With an automatic seal and a login, machines are replaced unattended.
 
 use super::three_voters;
 use crate::cert::{authority_and_client, new_ca};
-use holdfast_tests::{Cluster, FormingSite, Http, printed, until};
+use futures::future::join_all;
+use holdfast_tests::{Cluster, FormingSite, Http, eventually, printed, until};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -44,6 +45,16 @@ async fn site_with_login() -> (FormingSite, Http) {
     (site, admin)
 }
 
+async fn rekey(site: &FormingSite, admin: &Http) {
+    admin.post("sys/rotate", json!({})).await.expect(204);
+    site.run("operator rekey --init --threshold 2 --holder a --holder b --holder c --key a --yes")
+        .await;
+    site.run("operator rekey --key b --yes").await;
+    for holder in ["a", "b", "c"] {
+        site.run(&format!("operator rekey --verify --key {holder} --yes")).await;
+    }
+}
+
 #[tokio::test]
 async fn emptied_machines_join_and_vote_without_a_person() {
     let (mut site, admin) = site_with_login().await;
@@ -67,10 +78,22 @@ async fn emptied_machines_join_and_vote_without_a_person() {
     fs::write(&ca_file, ca).unwrap();
     for (at, through, id) in [(0, 1, 4), (2, 0, 5)] {
         if at != 0 {
+            rekey(&site, &site.log_in(through).await).await;
             site.machines[at].lose_disk();
             site.machines[at].start();
         }
-        site.await_service().await;
+        let writer = site.log_in(through).await;
+        let write = async |client: usize| {
+            let path = format!("secret/data/{id}/{client}");
+            let body = || json!({ "data": { "a": "b" } });
+            eventually("a write", async || writer.post(&path, body()).await.status == 200).await;
+            path
+        };
+        let (paths, ()) = tokio::join!(join_all((0..32).map(write)), site.await_service());
+        let reader = site.log_in(at).await;
+        for path in paths {
+            reader.get(&path).await.expect(200);
+        }
         let members = three_voters(&site, &site.log_in(through).await).await;
         assert!(members.iter().any(|it| it["node_id"] == id), "{members:?}");
         assert_eq!(site.log_in(at).await.data("secret/data/app").await["data"]["a"], "kept");
@@ -149,7 +172,7 @@ async fn share_that_reaches_no_sealed_node_is_an_error() {
     assert!(cluster.run(&["operator", "unseal", "--allow-undelivered", &share]).status.success());
     cluster.node(2).kill();
     cluster.start(2).await;
-    holdfast_tests::eventually("the share to count for node 2", async || {
+    eventually("the share to count for node 2", async || {
         cluster.run(&["operator", "unseal", &share]).status.success()
     })
     .await;
