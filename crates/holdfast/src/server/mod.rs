@@ -101,7 +101,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, hide = true)]
     die_with_parent: bool,
     /// Be the throwaway node of the game day plan `restore`.
-    #[arg(long, hide = true, requires = "config", conflicts_with_all = ["data_dir", "addr", "join", "token", "token_file", "region", "tls_names"])]
+    #[arg(long, hide = true, requires = "config", conflicts_with_all = ["data_dir", "addr", "join", "token", "token_file", "region", "tls_names", "bootstrap"])]
     restore_drill: bool,
 }
 
