@@ -1,4 +1,4 @@
-//! The steps of `docs/operations/deploy.md` that use the API, in a browser and in the guide's order.
+//! The steps of `docs/operations/invitations.md` that use the API, in a browser and in the guide's order.
 
 use crate::members::{Keys, Machine, await_voters};
 use holdfast_tests::{Browser, CHROMEDRIVER, Http, are_installed, eventually, until};

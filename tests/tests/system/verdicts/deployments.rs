@@ -7,7 +7,10 @@ use holdfast_tests::{Http, eventually, free_address};
 use serde_json::json;
 use std::fs;
 
-const MANUAL: &str = include_str!("../../../../docs/operations/deploy.md");
+const MANUAL: &str = concat!(
+    include_str!("../../../../docs/operations/deploy.md"),
+    include_str!("../../../../docs/operations/invitations.md")
+);
 
 fn in_manual(start: &str, end: &str) -> &'static str {
     MANUAL.split_once(start).unwrap().1.split_once(end).unwrap().0
