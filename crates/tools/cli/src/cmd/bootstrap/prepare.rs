@@ -37,7 +37,7 @@ const HASH_COST: u32 = 4;
 pub(crate) struct Prepare {
     /// The folder.
     dir: PathBuf,
-    /// A node, as HOST[:PORT], optionally followed by `,region=NAME`, `,zone=NAME` and `,standby`.
+    /// A node, as HOST or HOST:PORT, optionally with `,region=NAME`, `,zone=NAME` and `,standby`.
     /// Repeat per node. The first one creates the cluster.
     #[arg(long = "node", value_name = "ADDRESS")]
     nodes: Vec<String>,
