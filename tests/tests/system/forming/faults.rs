@@ -63,6 +63,8 @@ async fn crash_at_each_sync(victim: usize) {
             let (machine, status) = (&site.machines[at], site.machines[at].status().await);
             clusters.extend(status["cluster_id"].as_str().map(str::to_owned));
             assert!(clusters.len() <= 1);
+            // `fetch-ca` takes a node that waits for nothing as formed.
+            assert!(status["initialized"] != false || status["waits_for"].is_string(), "{status}");
             let login =
                 machine.http().try_send("POST", "auth/userpass/login/bob", Some(json!({}))).await;
             if login.is_ok_and(|answer| answer.status != 503) {
