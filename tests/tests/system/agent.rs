@@ -36,6 +36,10 @@ const LISTENER: &str = r#"tls_disable = true
 
 /// Starts an agent whose configuration is in `NAME.hcl`. `DIR` stands for the directory.
 pub(crate) fn agent(cluster: &Cluster, name: &str, config: &str) -> Process {
+    agent_with(cluster, name, config, &[])
+}
+
+fn agent_with(cluster: &Cluster, name: &str, config: &str, flags: &[&str]) -> Process {
     let dir = cluster.dir();
     let login = r#"
         auto_auth {
@@ -50,7 +54,7 @@ pub(crate) fn agent(cluster: &Cluster, name: &str, config: &str) -> Process {
     let file = dir.join(format!("{name}.hcl"));
     std::fs::write(&file, text).expect("a configuration");
     let mut command = Command::new(binary());
-    command.args(["agent", "--config"]).arg(file);
+    command.args(["agent", "--config"]).arg(file).args(flags);
     // They would override the configuration.
     for name in ["HOLDFAST_ADDR", "VAULT_ADDR"] {
         command.env_remove(name);
@@ -73,6 +77,56 @@ async fn curl(port: u16, path: &str) -> String {
     // An empty header counts as none.
     curl.args(["--header", "X-Vault-Token;"]);
     String::from_utf8_lossy(&curl.output().await.expect("curl").stdout).into_owned()
+}
+
+#[tokio::test]
+async fn agent_reports_its_readiness_and_reloads_at_sighup() {
+    let cluster = Cluster::ready(1).await;
+    let (root, dir, port) = (cluster.root(1), cluster.dir(), free_port());
+    create_role(&root, dir).await;
+    let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
+    // Its file keeps its time, so that only the signal can reveal the change.
+    let new_certificate = || {
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        write("own.pem", &(made.cert.pem() + &made.signing_key.serialize_pem()));
+        std::fs::File::open(dir.join("own.pem"))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
+        Http::trusting(&format!("https://127.0.0.1:{port}"), Some(&made.cert.pem()))
+    };
+    let proxy = new_certificate();
+    write("a.tpl", r#"{{ with secret "secret/app" }}{{ .Data.data.password }}{{ end }}"#);
+    let config = format!(
+        r#"template {{ source = "DIR/a.tpl" destination = "DIR/a" }}
+        listener "tcp" {{ address = "127.0.0.1:{port}" tls_cert_file = "DIR/own.pem" tls_key_file = "DIR/own.pem" }}
+        api_proxy {{}}"#
+    );
+    let ready = dir.join("ready");
+    let running =
+        agent_with(&cluster, "agent", &config, &["--ready-file", ready.to_str().unwrap()]);
+    let has_logged =
+        async |text: &str| read_to_string(dir.join("agent.log")).unwrap().contains(text);
+    eventually("a failed rendering", || has_logged("cannot write a template")).await;
+    assert!(!ready.exists());
+    put(&root, "first").await;
+    eventually("readiness", async || ready.exists()).await;
+    assert_eq!(read_to_string(dir.join("a")).unwrap(), "first");
+    proxy.get("sys/health").await.expect(200);
+    let token = read_to_string(dir.join("token")).unwrap();
+
+    write("a.tpl", "{{ unclosed");
+    running.signal("HUP");
+    eventually("the refusal", || has_logged("keeping the previous templates")).await;
+    write("a.tpl", r#"{{ with secret "secret/app" }}{{ .Data.data.user }}{{ end }}"#);
+    let added = format!("template {{ contents = \"new\" destination = \"{}/b\" }}", dir.display());
+    write("agent.hcl", &format!("{}\n{added}", read_to_string(dir.join("agent.hcl")).unwrap()));
+    let proxy = new_certificate();
+    running.signal("HUP");
+    wait_for(&dir.join("a"), "app").await;
+    wait_for(&dir.join("b"), "new").await;
+    proxy.get("sys/health").await.expect(200);
+    assert_eq!(read_to_string(dir.join("token")).unwrap(), token);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use crate::envoy;
 use crate::error::{Error, chain};
 use crate::login::{Login, LoginSender};
 use crate::proxy::Proxy;
+use crate::reload;
 use crate::signals::Signals;
 use crate::sources::Sources;
 use crate::supervise::{OnChange, Supervisor};
@@ -20,6 +21,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -46,7 +48,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     }
     writer::load(&mut config)?;
     let (connection, device) = identified(&mut config, connection)?;
-    let mut signals = Signals::listen()?;
+    let (mut signals, hangups) = (Signals::listen()?, Signals::listen()?);
     let _pid_file = config.pid_file.take().map(pid_file).transpose()?;
     let revoke_grace = config.auto_auth.as_ref().and_then(|auth| auth.revoke_grace);
     let (sender, login) = Login::channel();
@@ -64,6 +66,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
             _ = stopped(&mut signals) => Err(Error::invalid("stopped before everything was written")),
         };
     }
+    let first_login = keeper.is_some().then(|| login.clone());
     if let Some(keeper) = keeper {
         tasks.spawn(async move { Err(keeper.keep().await) });
     }
@@ -77,13 +80,12 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
         tasks.spawn(envoy::serve(wanted, Arc::clone(&sources)));
     }
     let config = Arc::new(config);
-    if !config.templates.is_empty() {
-        let (config, sources) = (Arc::clone(&config), Arc::clone(&sources));
-        tasks.spawn(async move {
-            writer::write_templates(&config, &sources, false).await?;
-            Ok(0)
-        });
-    }
+    tasks.spawn(reload::keep_written(
+        Arc::clone(&config),
+        Arc::clone(&sources),
+        first_login,
+        hangups,
+    ));
     let stop = signals.sender();
     let mut command = pin!(systemd::ready_until(async {
         match &exec {
@@ -197,7 +199,8 @@ async fn finish_once(
         return Err(Error::invalid("exit_after_auth needs auto_auth"));
     };
     keeper.log_in().await?;
-    writer::write_templates(config, sources, true).await?;
+    let written = Notify::new();
+    writer::write_templates(config, sources, &written, written.notified()).await?;
     keeper.sinks.written().await;
     Ok(0)
 }
@@ -242,7 +245,7 @@ pub(crate) async fn stopped(signals: &mut Signals) -> Result<u8, Error> {
             tracing::info!("received signal, shutting down");
             return Ok(0);
         }
-        if signal != Signal::WINCH {
+        if ![Signal::WINCH, Signal::HUP].contains(&signal) {
             tracing::info!(signal = signal.as_raw(), "signal ignored");
         }
     }

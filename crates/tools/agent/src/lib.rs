@@ -29,6 +29,7 @@ mod login;
 mod memory_files;
 mod pause;
 mod proxy;
+mod reload;
 mod run;
 mod signals;
 mod socket;

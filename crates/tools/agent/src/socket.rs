@@ -10,6 +10,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -161,10 +162,20 @@ fn log_refusal(error: &std::io::Error) {
     }
 }
 
+static RELOADS: AtomicU64 = AtomicU64::new(0);
+
+/// Makes each listener read its certificate, its key and its clients' CAs before the next handshake.
+pub(crate) fn reload_certificates() {
+    RELOADS.fetch_add(1, Ordering::Relaxed);
+}
+
+/// When the certificate's file was changed, and the number of reloads.
+type TlsVersion = (Option<SystemTime>, u64);
+
 /// A certificate that is read again when its file changes.
 struct Tls {
     files: TlsFiles,
-    current: Mutex<(Option<SystemTime>, Arc<ServerConfig>)>,
+    current: Mutex<(TlsVersion, Arc<ServerConfig>)>,
 }
 
 impl Tls {
@@ -187,8 +198,9 @@ impl Tls {
     }
 }
 
-fn changed(files: &TlsFiles) -> Option<SystemTime> {
-    std::fs::metadata(&files.certificate).ok()?.modified().ok()
+fn changed(files: &TlsFiles) -> TlsVersion {
+    let time = std::fs::metadata(&files.certificate).and_then(|file| file.modified());
+    (time.ok(), RELOADS.load(Ordering::Relaxed))
 }
 
 fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {

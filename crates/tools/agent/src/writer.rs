@@ -9,8 +9,10 @@ use crate::sources::Sources;
 use crate::supervise::Variables;
 use crate::template::RenderError;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use zeroize::Zeroizing;
 
@@ -91,13 +93,15 @@ impl Due {
     }
 }
 
-/// Writes all templates whenever something changes, and restores their files at each interval. Returns after the first time if
-/// asked to.
-pub(crate) async fn write_templates(
+/// Writes all templates whenever something changes, and restores their files at each interval. Notifies `written` whenever all
+/// are current. Returns the output of `until`, but never between a file and its command.
+pub(crate) async fn write_templates<T>(
     config: &Config,
     sources: &Arc<Sources>,
-    once: bool,
-) -> Result<(), Error> {
+    written: &Notify,
+    until: impl Future<Output = T>,
+) -> Result<T, Error> {
+    let mut until = pin!(until);
     let (templates, mut changes) = (&config.templates, sources.changes());
     let mut attempts = Attempts::new(config.retries);
     let mut rendered: Vec<Option<Zeroizing<Vec<u8>>>> = vec![None; templates.len()];
@@ -128,21 +132,17 @@ pub(crate) async fn write_templates(
         }
         let next = dues.iter().flatten().map(|due| due.at).min();
         if next.is_none() {
-            if once {
-                return Ok(());
-            }
+            written.notify_one();
             attempts.failures = 0;
         }
         tokio::select! {
+            output = &mut until => return Ok(output),
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {}
             () = sleep(config.interval.max(PAUSE_MIN).saturating_sub(checked.elapsed())) => {
                 restore(templates, &rendered).await;
                 checked = Instant::now();
             }
-            changed = changes.changed() => {
-                if changed.is_err() {
-                    return Ok(());
-                }
+            Ok(()) = changes.changed() => {
                 for (template, due) in templates.iter().zip(&mut dues) {
                     *due = Some(Due::after_change(*due, template.wait, Instant::now()));
                 }

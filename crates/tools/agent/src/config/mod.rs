@@ -54,6 +54,10 @@ pub struct Config {
     pub(crate) envoy: Option<Envoy>,
     pub(crate) exits_after_auth: bool,
     pub(crate) pid_file: Option<PathBuf>,
+    /// Where it was read from, for a reload.
+    pub(crate) paths: Vec<PathBuf>,
+    /// The file that the agent creates once it has logged in, listens, and has written all templates.
+    pub ready_file: Option<PathBuf>,
     /// What is logged, and where.
     pub log: LogSettings,
     /// Settings that have no effect, and why.
@@ -97,7 +101,8 @@ impl Config {
     pub fn load(paths: &[PathBuf]) -> Result<Self, Error> {
         let mut report = Report::default();
         let members = files::read(paths, &mut report)?;
-        Self::of(members, report).map_err(|error| Error::invalid(error.0))
+        let config = Self::of(members, report).map_err(|error| Error::invalid(error.0))?;
+        Ok(Self { paths: paths.to_vec(), ..config })
     }
 
     /// Parses a text.
@@ -127,6 +132,8 @@ impl Config {
             envoy: envoy::read(&mut root)?,
             exits_after_auth: root.flag("exit_after_auth")?.unwrap_or(false),
             pid_file: root.file("pid_file")?,
+            paths: Vec::new(),
+            ready_file: None,
             log: log(&mut root)?,
             warnings: Vec::new(),
         };

@@ -15,7 +15,8 @@ use std::time::Duration;
 /// Run the agent: auto-auth, templates and a local API proxy.
 ///
 /// Accepts Vault Agent and OpenBao Agent configuration files; see docs/guides/agent.md. Connection
-/// flags and environment variables override the `vault` block.
+/// flags and environment variables override the `vault` block. SIGHUP reloads the templates and
+/// certificates.
 #[derive(Args)]
 pub(crate) struct Agent {
     /// Configuration file in HCL or JSON, or a directory of them. Can be repeated.
@@ -24,6 +25,9 @@ pub(crate) struct Agent {
     /// Exit after the first login, once all templates are rendered.
     #[arg(long)]
     exit_after_auth: bool,
+    /// Create this file once the agent has logged in, listens, and has rendered all templates.
+    #[arg(long, value_name = "FILE", conflicts_with = "exit_after_auth")]
+    ready_file: Option<PathBuf>,
     /// Log level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL", value_parser = log_level)]
     log_level: Option<&'static str>,
@@ -50,6 +54,7 @@ pub(crate) struct Agent {
 impl Agent {
     pub(crate) fn run(self, global: Global) -> Result<ExitCode, Failure> {
         let mut config = Config::load(&self.config)?;
+        config.ready_file.clone_from(&self.ready_file);
         if self.exit_after_auth {
             config.exit_after_auth();
         }
