@@ -58,6 +58,9 @@ pub(crate) struct Webhook {
     /// Admit pods with unknown or unsupported annotations, with a warning.
     #[arg(long)]
     ignore_unsupported_annotations: bool,
+    /// Run the agent as a native sidecar, which needs Kubernetes 1.29 and an --image of this version.
+    #[arg(long)]
+    native_sidecar: bool,
     #[command(flatten)]
     login: Login,
     #[command(flatten)]
@@ -70,6 +73,9 @@ pub(crate) struct Controller {
     /// Watch only this Kubernetes namespace.
     #[arg(long, value_name = "NAME", default_value = "")]
     watch_namespace: String,
+    /// Serve /healthz over HTTP at this address. It fails while calls to the Kubernetes API do.
+    #[arg(long, value_name = "ADDRESS")]
+    health_listen: Option<SocketAddr>,
     #[command(flatten)]
     login: Login,
     #[command(flatten)]
@@ -128,6 +134,7 @@ impl Kubernetes {
                     auth_mount: webhook.login.auth_path,
                     audience: webhook.login.audience,
                     ignores_unsupported: webhook.ignore_unsupported_annotations,
+                    has_native_sidecars: webhook.native_sidecar,
                 };
                 let served = webhook::serve(webhook.listen, defaults, certificate, stop).await;
                 served.map_err(|error| Failure::caused_by("the webhook has stopped", &error))
@@ -140,6 +147,7 @@ impl Kubernetes {
                     audience: controller.login.audience,
                     namespace: controller.watch_namespace,
                     identity: identity(),
+                    health_address: controller.health_listen,
                 };
                 let ran = controller::run(api, options, stop).await;
                 ran.map_err(|error| Failure::caused_by("the controller has stopped", &error))

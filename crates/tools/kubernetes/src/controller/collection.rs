@@ -1,5 +1,6 @@
 //! Follows the resources in Kubernetes: lists all, then watches for changes from there.
 
+use super::health::ApiHealth;
 use super::resource::{Key, Resource};
 use crate::api::{ApiError, ApiServer};
 use serde_json::Value as Json;
@@ -26,13 +27,19 @@ pub(super) enum Event {
     Changed(Key),
 }
 
-pub(super) async fn follow(api: &ApiServer, path: &str, events: &Sender<Event>) -> Infallible {
+pub(super) async fn follow(
+    api: &ApiServer,
+    path: &str,
+    events: &Sender<Event>,
+    health: &ApiHealth,
+) -> Infallible {
     let mut pause = PAUSE;
     loop {
-        match list_and_watch(api, path, events).await {
+        match list_and_watch(api, path, events, health).await {
             // The version is too old to go on from.
             Ok(()) => pause = PAUSE,
             Err(error) => {
+                health.set(false);
                 let error = error.text();
                 tracing::warn!(%error, "cannot watch HoldfastSecrets, will retry");
                 pause = (pause * 2).min(PAUSE_MAX);
@@ -47,6 +54,7 @@ async fn list_and_watch(
     api: &ApiServer,
     path: &str,
     events: &Sender<Event>,
+    health: &ApiHealth,
 ) -> Result<(), ApiError> {
     let (all, mut version) = list(api, path).await?;
     if events.send(Event::All(all)).await.is_err() {
@@ -54,6 +62,7 @@ async fn list_and_watch(
     }
     loop {
         let mut watch = api.watch(path, &version).await?;
+        health.set(true);
         while let Some(event) = watch.next().await? {
             let object = &event["object"];
             let event = match event["type"].as_str() {

@@ -3,6 +3,7 @@
 //! Only the holder works. A replica takes over a lease when its holder has not renewed it for its whole duration, by the
 //! replica's own clock. The holder gives up earlier than that if it cannot renew.
 
+use super::health::ApiHealth;
 use crate::api::{ApiError, ApiServer};
 use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
@@ -36,10 +37,12 @@ impl Lease {
     }
 
     /// Waits until this process holds the lease.
-    pub(super) async fn acquire(&mut self) {
+    pub(super) async fn acquire(&mut self, health: &ApiHealth) {
         let mut is_waiting = false;
         loop {
-            match self.claim().await {
+            let claimed = self.claim().await;
+            health.set(matches!(claimed, Ok(false)));
+            match claimed {
                 Ok(true) => return,
                 Ok(false) if !is_waiting => {
                     is_waiting = true;

@@ -4,6 +4,7 @@
 //! account may subscribe to that, and otherwise after its refresh time. At most one sync of a resource runs at a time.
 
 mod collection;
+mod health;
 mod lease;
 mod resource;
 mod sync;
@@ -12,6 +13,7 @@ mod workloads;
 use crate::api::{ApiError, ApiServer};
 use crate::connection::Connection;
 use collection::Event;
+use health::ApiHealth;
 use holdfast_client::{BuildError, Token, Watch};
 use lease::Lease;
 use resource::{Key, Resource};
@@ -49,6 +51,8 @@ pub struct Options {
     pub namespace: String,
     /// Name of this replica.
     pub identity: String,
+    /// Where `/healthz` is served.
+    pub health_address: Option<std::net::SocketAddr>,
 }
 
 /// Why the controller has stopped.
@@ -60,6 +64,9 @@ pub enum ControllerError {
     /// The files of the service account cannot be read.
     #[error(transparent)]
     Api(#[from] ApiError),
+    /// The port of `/healthz` cannot be opened.
+    #[error("cannot serve /healthz")]
+    Health(#[source] std::io::Error),
     /// Another replica is active now, or the API server does not answer.
     #[error("this replica no longer holds the lease")]
     LeaseLost,
@@ -77,24 +84,26 @@ pub async fn run(
     let own_namespace = api.namespace()?;
     let client = options.connection.client()?;
     let identity = options.identity.clone();
+    let (health, health_address) = (ApiHealth::default(), options.health_address);
     let mut lease = Lease::new(api.clone(), &own_namespace, "holdfast-controller", identity);
     let path = match &*options.namespace {
         "" => "/apis/holdfast.dev/v1/holdfastsecrets".to_owned(),
         one => format!("/apis/holdfast.dev/v1/namespaces/{one}/holdfastsecrets"),
     };
     let work = async {
-        lease.acquire().await;
+        lease.acquire(&health).await;
         tracing::info!("syncing HoldfastSecrets");
         let (sender, events) = mpsc::channel(EVENTS_WAITING);
         let syncer = Arc::new(Syncer::new(api.clone(), options, client));
         tokio::select! {
             () = lease.hold() => Err(ControllerError::LeaseLost),
-            never = collection::follow(&api, &path, &sender) => match never {},
+            never = collection::follow(&api, &path, &sender, &health) => match never {},
             () = Schedule::new(sender.clone()).run(events, syncer) => Ok(()),
         }
     };
     tokio::select! {
         ended = work => ended,
+        served = health.serve(health_address) => served.map_err(ControllerError::Health),
         () = stop => Ok(()),
     }
 }

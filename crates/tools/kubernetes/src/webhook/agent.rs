@@ -62,6 +62,15 @@ impl Agent {
         })
     }
 
+    /// Whether the init container can do more than the sidecar's start: run the pod's own configuration, or fail the pod.
+    pub(super) fn needs_init_container(&self) -> bool {
+        let Configuration::Generated { init, .. } = &self.configuration else {
+            return true;
+        };
+        init["template_config"]["exit_on_retry_failure"] == true
+            || init["auto_auth"]["method"]["exit_on_err"] == true
+    }
+
     /// Refuses a generated configuration with which the agent would not start.
     pub(super) fn check(&self) -> Result<(), String> {
         let Configuration::Generated { sidecar, .. } = &self.configuration else {

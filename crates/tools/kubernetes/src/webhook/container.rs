@@ -126,7 +126,7 @@ pub(super) fn container(
     spec: &Json,
     variables: &[(&str, String)],
     volumes: &Volumes,
-    defaults: &Defaults,
+    image: &str,
 ) -> Result<Json, String> {
     let mut env = Vec::new();
     for (name, field) in [
@@ -139,7 +139,6 @@ pub(super) fn container(
     for (name, value) in variables {
         env.push(json!({ "name": name, "value": value }));
     }
-    let image = image(all, defaults)?;
     let mut container = json!({
         "image": image, "command": ["holdfast"], "env": env, "resources": resources(all),
         "volumeMounts": volumes.mounts,
@@ -151,7 +150,7 @@ pub(super) fn container(
     Ok(container)
 }
 
-fn image(all: &mut Annotations, defaults: &Defaults) -> Result<String, String> {
+pub(super) fn image(all: &mut Annotations, defaults: &Defaults) -> Result<String, String> {
     let Some(image) = all.take("agent-image") else {
         return Ok(defaults.image.clone());
     };

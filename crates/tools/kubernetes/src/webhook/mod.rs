@@ -42,6 +42,8 @@ pub struct Defaults {
     pub audience: String,
     /// Whether unknown and unsupported annotations cause a warning instead of a refusal.
     pub ignores_unsupported: bool,
+    /// Whether Kubernetes runs an init container with `restartPolicy: Always` as a sidecar.
+    pub has_native_sidecars: bool,
 }
 
 /// Where the certificate comes from.

@@ -1,12 +1,12 @@
-//! The change of a pod: volumes in memory for the secrets, an init container that fills them, and a sidecar that keeps them up
-//! to date.
+//! The change of a pod: volumes in memory for the secrets, and a sidecar that keeps them up to date. A native sidecar fills
+//! them before the application starts; otherwise an init container does.
 //!
 //! The agent's configuration is in annotations, which a volume turns into files. So it needs no shell and no other object.
 
 use super::Defaults;
 use super::agent::{Agent, CA_FILE, CONFIGURATION, Configuration};
 use super::annotations::{Annotations, PREFIXES, STATUS, invalid};
-use super::container::{Volumes, container, containers, items};
+use super::container::{Volumes, container, containers, image, items};
 use serde_json::{Map, Value as Json, json};
 
 /// Maximum size in bytes of the agent configuration that the injector adds to a pod. Kubernetes
@@ -16,12 +16,26 @@ const CONFIGURATION_BYTES_MAX: usize = 200 * 1024;
 const CONFIG_MAP: &str = "/vault/configs";
 /// Configurations that were written for Vault's image keep their token and PID file here.
 const VAULT_HOME: &str = "/home/vault";
+/// The sidecar creates a file here when it is ready.
+const STATE: &str = "/holdfast/state";
 
 /// Which of the agent's containers a pod gets.
 #[derive(Clone, Copy)]
 struct Wanted {
     init: bool,
     sidecar: bool,
+    /// The containers after the sidecar start when it is ready.
+    waits: bool,
+}
+
+impl Wanted {
+    fn of(all: &mut Annotations, is_own_image: bool, needs_init: bool) -> Result<Self, String> {
+        let only_init = all.flag("agent-pre-populate-only", false)?;
+        let populates = all.flag("agent-pre-populate", true)? || only_init;
+        // Another image may lack the flag and the program of the probe.
+        let waits = populates && !only_init && is_own_image;
+        Ok(Self { init: populates && (needs_init || !waits), sidecar: !only_init, waits })
+    }
 }
 
 /// The operations of a JSON patch.
@@ -31,12 +45,16 @@ pub(super) fn operations(
     defaults: &Defaults,
 ) -> Result<Vec<Json>, String> {
     let spec = &pod["spec"];
-    let only_init = all.flag("agent-pre-populate-only", false)?;
-    let wanted =
-        Wanted { init: all.flag("agent-pre-populate", true)? || only_init, sidecar: !only_init };
     let (mut patch, mut volumes) = (Patch::default(), Volumes::default());
     let token_file = volumes.add_token(all, spec, defaults)?;
     let agent = Agent::of(all, &token_file, defaults)?;
+    let (image, init_changes) = (image(all, defaults)?, changes(all, "agent-init-json-patch")?);
+    let is_native = defaults.has_native_sidecars;
+    let needs_init = agent.needs_init_container() || !init_changes.is_empty();
+    let wanted = Wanted::of(all, is_native && image == defaults.image, needs_init)?;
+    if wanted.waits {
+        volumes.add_memory("holdfast-agent-state", STATE);
+    }
     let [init_file, sidecar_file] = patch.configure(&agent, wanted, &mut volumes)?;
     agent.check()?;
     let mut mounts = Vec::new();
@@ -48,12 +66,12 @@ pub(super) fn operations(
         mounts.push(volumes.add_memory(&name, directory));
     }
     volumes.add_given(all, spec)?;
-    patch.append("/spec/volumes", &spec["volumes"], &volumes.added, false);
+    patch.append("/spec/volumes", &spec["volumes"], &volumes.added);
     // Before containers are added, which changes the indexes.
     patch.mount_secrets(all, spec, &mounts)?;
     patch.share_processes(all, spec)?;
 
-    let common = container(all, spec, &agent.variables, &volumes, defaults)?;
+    let common = container(all, spec, &agent.variables, &volumes, &image)?;
     let named = |name: &str, file: &str| {
         let mut one = common.clone();
         one["name"] = json!(name);
@@ -61,23 +79,42 @@ pub(super) fn operations(
         one
     };
     let is_first = all.flag("agent-init-first", false)?;
-    let init_changes = changes(all, "agent-init-json-patch")?;
     let sidecar_changes = changes(all, "agent-json-patch")?;
+    let mut at = if is_first { 0 } else { items(&spec["initContainers"]).len() };
     if wanted.init {
         let init = named("holdfast-agent-init", &init_file);
-        patch.add_container(spec, "initContainers", init, is_first, init_changes);
+        patch.add_container(spec, "initContainers", at, init, init_changes);
+        at += 1;
     }
     if wanted.sidecar {
-        let mut sidecar = named("holdfast-agent", &sidecar_file);
-        // Vault's sidecar has it, so patches add hooks to it.
-        sidecar["lifecycle"] = json!({});
-        patch.add_container(spec, "containers", sidecar, false, sidecar_changes);
+        let sidecar = sidecar(named("holdfast-agent", &sidecar_file), is_native, wanted.waits);
+        let place = ("containers", items(&spec["containers"]).len());
+        let (kind, at) = if is_native { ("initContainers", at) } else { place };
+        patch.add_container(spec, kind, at, sidecar, sidecar_changes);
     }
     // Vault's injector would add a second agent at the same paths.
     for prefix in PREFIXES {
         patch.annotate(&format!("{prefix}{STATUS}"), "injected");
     }
     Ok(patch.0)
+}
+
+fn sidecar(mut container: Json, is_native: bool, waits: bool) -> Json {
+    // Vault's sidecar has it, so patches add hooks to it.
+    container["lifecycle"] = json!({});
+    if is_native {
+        container["restartPolicy"] = json!("Always");
+    }
+    if waits {
+        let file = format!("{STATE}/ready");
+        container["args"] =
+            json!([container["args"][0], container["args"][1], format!("--ready-file={file}")]);
+        // Like an init container, it waits for its secrets without a limit.
+        container["startupProbe"] = json!({
+            "exec": { "command": ["test", "-e", file] }, "periodSeconds": 1, "failureThreshold": i32::MAX,
+        });
+    }
+    container
 }
 
 /// An operation of a JSON patch whose paths are relative to a container.
@@ -115,14 +152,13 @@ impl Patch {
     }
 
     /// Adds items to a list that may not exist.
-    fn append(&mut self, path: &str, existing: &Json, added: &[Json], first: bool) {
+    fn append(&mut self, path: &str, existing: &Json, added: &[Json]) {
         if items(existing).is_empty() {
             self.add(path, &json!(added));
             return;
         }
-        let place = if first { "0" } else { "-" };
         for item in added {
-            self.add(&format!("{path}/{place}"), item);
+            self.add(&format!("{path}/-"), item);
         }
     }
 
@@ -192,7 +228,7 @@ impl Patch {
             for (at, own) in items(&spec[kind]).iter().enumerate() {
                 if names.is_empty() || names.iter().any(|name| own["name"] == *name) {
                     let path = format!("/spec/{kind}/{at}/volumeMounts");
-                    self.append(&path, &own["volumeMounts"], mounts, false);
+                    self.append(&path, &own["volumeMounts"], mounts);
                 }
             }
         }
@@ -217,13 +253,16 @@ impl Patch {
         &mut self,
         spec: &Json,
         kind: &str,
+        at: usize,
         added: Json,
-        first: bool,
         changes: Vec<Change>,
     ) {
         let list = format!("/spec/{kind}");
-        self.append(&list, &spec[kind], &[added], first);
-        let at = if first { 0 } else { items(&spec[kind]).len() };
+        if at == 0 && items(&spec[kind]).is_empty() {
+            self.add(&list, &json!([added]));
+        } else {
+            self.add(&format!("{list}/{at}"), &added);
+        }
         for mut change in changes {
             for key in ["path", "from"] {
                 if let Some(Json::String(path)) = change.get_mut(key) {

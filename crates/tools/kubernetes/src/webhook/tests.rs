@@ -18,6 +18,7 @@ fn defaults() -> Defaults {
         auth_mount: "kubernetes".to_owned(),
         audience: String::new(),
         ignores_unsupported: false,
+        has_native_sidecars: false,
     }
 }
 
@@ -89,6 +90,33 @@ fn defaults_suit_quotas_and_applications_that_write() {
     assert!(outcome("agent-limits-cpu").contains("limits:{memory:128Mi}"));
     // The default template has the default delimiters.
     assert_eq!(outcome("agent-template-left-delim-a [["), plain);
+}
+
+#[test]
+fn native_sidecar_is_the_only_agent_unless_the_pod_needs_an_init_container() {
+    let native = Defaults { has_native_sidecars: true, ..defaults() };
+    let init_patch = r#"agent-init-json-patch [{"op":"remove","path":"/env"}]"#;
+    for (changes, expected) in [
+        ("", "1 sidecar waits"),
+        ("agent-init-first true", "0 sidecar waits"),
+        ("agent-pre-populate false", "1 sidecar"),
+        ("agent-pre-populate-only true", "1 init"),
+        ("agent-image holdfast:0", "1 init, 2 sidecar"),
+        ("agent-init-first true & agent-auto-auth-exit-on-err true", "0 init, 1 sidecar waits"),
+        ("template-config-exit-on-retry-failure true", "1 init, 2 sidecar waits"),
+        (init_patch, "1 init, 2 sidecar waits"),
+    ] {
+        let operations = injection(&pod(changes), &native).unwrap().unwrap().operations;
+        let shown = operations.iter().filter(|it| it["value"]["image"].is_string()).map(|it| {
+            let at = it["path"].as_str().unwrap().strip_prefix("/spec/initContainers/").unwrap();
+            let kind = if it["value"]["restartPolicy"] == "Always" { "sidecar" } else { "init" };
+            format!(
+                "{at} {kind}{}",
+                if it["value"]["startupProbe"].is_null() { "" } else { " waits" }
+            )
+        });
+        assert_eq!(shown.collect::<Vec<_>>().join(", "), expected, "{changes}");
+    }
 }
 
 #[test]
