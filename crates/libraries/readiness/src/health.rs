@@ -219,6 +219,27 @@ impl<'a> ClusterHealth<'a> {
         .find_map(|(holds, fault)| holds.then_some(fault))
     }
 
+    /// Whether a member has no fault, has replaced its predecessor, and reaches each voter that any member hears. If that
+    /// holds for all of three or more voters, each of them can be stopped.
+    #[must_use]
+    pub fn does_its_part(&self, id: u64) -> bool {
+        let Some(own) = self.members.iter().find(|one| one.node_id == id) else {
+            return false;
+        };
+        let is_heard = |other: &HaMember| {
+            let contact =
+                |one: &HaMember| one.view.as_ref()?.peer_contact_ms.get(&other.node_id).copied();
+            let mut contacts = self.members.iter().filter(|one| answers(one)).filter_map(contact);
+            contacts.any(|ms| ms < SILENT_MS)
+        };
+        let is_obstacle = |other: &HaMember| {
+            other.api_address == own.api_address
+                || other.voter && is_heard(other) && link(own, other) == Some(false)
+        };
+        self.fault(own).is_none()
+            && !self.members.iter().filter(|one| one.node_id != id).any(is_obstacle)
+    }
+
     /// The pairs of running members that cannot reach each other. Two non-voters need no link.
     #[must_use]
     pub fn broken_links(&self) -> Vec<(u64, u64)> {
@@ -376,6 +397,33 @@ impl<'a> ClusterHealth<'a> {
 pub(crate) mod tests {
     use super::*;
     use holdfast_wire::MemberView;
+
+    #[test]
+    fn member_does_its_part_unless_it_lowers_the_failure_tolerance() {
+        let doing = |change: &dyn Fn(&mut Vec<HaMember>)| {
+            let mut members = voters(4);
+            members.iter_mut().for_each(|one| one.api_address = one.node_id.to_string());
+            change(&mut members);
+            let health = ClusterHealth::of(&members);
+            (1..=4).filter(|id| health.does_its_part(*id)).collect::<Vec<_>>()
+        };
+        let cut = |member: &mut HaMember, peer| {
+            member.view.as_mut().unwrap().peer_contact_ms.remove(&peer)
+        };
+        let stop = |members: &mut Vec<HaMember>| {
+            members[3].last_contact_ms = None;
+            members.iter_mut().for_each(|one| _ = cut(one, 4));
+        };
+        assert_eq!(doing(&|_| ()), [1, 2, 3, 4]);
+        assert_eq!(doing(&stop), [1, 2, 3]);
+        assert_eq!(doing(&|members| _ = cut(&mut members[1], 3)), [1, 4]);
+        assert_eq!(doing(&|members| members[1].sealed = Some(true)), [1, 3, 4]);
+        let replace = |members: &mut Vec<HaMember>| {
+            stop(members);
+            members[2].api_address = "4".to_owned();
+        };
+        assert_eq!(doing(&replace), [1, 2]);
+    }
 
     /// Healthy voters. Node 1 leads.
     pub(crate) fn voters(count: u64) -> Vec<HaMember> {

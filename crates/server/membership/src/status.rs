@@ -27,17 +27,30 @@ fn is_unhealthy(status: &ReplicaStatus) -> bool {
         || status.role != Role::Leader && status.quorum_age_ms.is_none_or(|ms| ms >= SILENT_MS)
 }
 
+/// The leader needs no such check: it must stay in service when all nodes have the same fault, such as a full disk.
+fn is_full_member(core: &Core, status: &ReplicaStatus) -> Result<bool, Refusal> {
+    let has_role = member(status, status.node).is_some_and(|own| own.voter)
+        || crate::plans::load(&mut core.begin_local()?)?.of(status.node.0).standby;
+    let facts = member_facts(&core.barrier, status);
+    Ok(has_role && ClusterHealth::of(&facts).does_its_part(status.node.0))
+}
+
 pub fn health(core: &Core, fields: &Fields, is_audit_failing: bool) -> Result<Reply, Refusal> {
     let seal = core.barrier.seal_status().map_err(|why| core.fault(&why))?;
     let status = core.barrier.replica().status();
     let standby = status.role != Role::Leader;
     let standby_ok =
         fields.boolean("standbyok") == Some(true) || fields.boolean("perfstandbyok") == Some(true);
+    let wants_full_member = standby && fields.boolean("fullmember") == Some(true);
     let (name, code) = if !seal.initialized {
         ("uninitcode", 501)
     } else if seal.sealed {
         ("sealedcode", 503)
-    } else if is_audit_failing || is_unhealthy(&status) || core.is_setup_pending() {
+    } else if is_audit_failing
+        || is_unhealthy(&status)
+        || core.is_setup_pending()
+        || wants_full_member && !is_full_member(core, &status)?
+    {
         ("haunhealthycode", 474)
     } else if standby && !standby_ok {
         ("standbycode", 429)

@@ -129,6 +129,12 @@ pub(crate) static ROUTES: &[Route] = &[
             )
             .public(),
             Field::new(
+                "fullmember",
+                FieldKind::Boolean,
+                "On a follower, return `haunhealthycode` unless it has its vote, is up to date and reaches the other voters.",
+            )
+            .public(),
+            Field::new(
                 "activecode",
                 FieldKind::Integer,
                 "Status code of an active node.",
