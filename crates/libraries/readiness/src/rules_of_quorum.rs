@@ -146,7 +146,10 @@ pub(crate) fn places(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             ("", zone) => format!("{some} are in zone {zone}"),
             (region, zone) => format!("{some} are in region {region}, zone {zone}"),
         };
-        let fix = if region.is_empty() {
+        let is_pod = |one: &&HaMember| one.api_address.contains(".svc:");
+        let fix = if region.is_empty() && voters.iter().all(is_pod) {
+            "spread the pods over zones, which Holdfast does not see; if they are, ignore this"
+        } else if region.is_empty() {
             "add --region NAME to SERVER_FLAGS in /etc/holdfast/holdfast.env on each node, then systemctl restart holdfast"
         } else {
             "holdfast cluster invite, for a machine elsewhere: add --region NAME to the printed command"

@@ -117,16 +117,16 @@ pub(crate) fn files(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         let why = "the changes are not in effect";
         if let Some(error) = &own.configuration_error {
             let what = format!("The configuration of node {id} is invalid: {error}");
-            let fix = "sudo -u holdfast holdfast server --check, on this node";
+            let fix = "sudo -u holdfast holdfast server --check, on this node; in a pod, correct the chart's values";
             checked.add(Weight::Serious, what, "the node will not start again", fix);
         } else if !sections.is_empty() {
             let what =
                 format!("Node {id} needs a restart for changes in the sections {sections:?}");
-            let fix = "systemctl restart holdfast on this node, then unseal it";
+            let fix = "systemctl restart holdfast on this node, or delete its pod; then unseal it";
             checked.add(Weight::Advice, what, why, fix);
         } else if needs_reload {
             let what = format!("Node {id} needs a reload for changes in its configuration");
-            let fix = "systemctl reload holdfast, on this node";
+            let fix = "systemctl reload holdfast on this node, or delete its pod";
             checked.add(Weight::Advice, what, why, fix);
         }
     }

@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Save a snapshot to a new file or a pipe, without interrupting the cluster.
+    /// Save a snapshot to a new file, a pipe, or with `-` to standard output, without interrupting the cluster.
     Save(OneFile),
     List(list::List),
     Inspect(Inspect),
@@ -227,7 +227,10 @@ impl OneFile {
         // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
         let mode = if session.is_vault() { WriteMode::Replace } else { WriteMode::New };
         let failed = cannot("write", &self.file);
-        let output = new_file::open(&self.file, mode).map_err(failed)?;
+        // For Vault's CLI, it is the name of a file.
+        let is_stdout = self.file == Path::new("-") && !session.is_vault();
+        let file = if is_stdout { Path::new("/dev/stdout") } else { &self.file };
+        let output = new_file::open(file, mode).map_err(failed)?;
         let shown = self.receive(session, output.as_file()).await?;
         output.finish().map_err(failed)?;
         if session.is_vault() {
