@@ -63,7 +63,9 @@ impl ApiError {
         }
     }
 
-    pub(crate) fn text(&self) -> String {
+    /// The error with its causes.
+    #[must_use]
+    pub fn text(&self) -> String {
         chain(self)
     }
 }

@@ -4,6 +4,8 @@
 //! - [`webhook`]: files in memory, which `holdfast agent` writes. The webhook adds it to pods.
 //! - [`controller`]: Kubernetes Secrets, and restarts of workloads when they change.
 //!
+//! [`HelmRelease`] is for the nodes themselves, if they run in pods.
+//!
 //! The first and the last read a secret only as the service account that asks for it, so nobody gets the rights of another.
 //! Errors and logs contain names and paths, but no values and no tokens.
 
@@ -11,10 +13,12 @@ mod api;
 mod connection;
 pub mod controller;
 pub mod csi;
+mod release;
 pub mod webhook;
 
 pub use api::{ApiError, ApiServer, SERVICE_ACCOUNT};
 pub use connection::Connection;
+pub use release::{HelmRelease, ReleaseState};
 
 /// Custom metadata of a KV secret: the keys, separated by commas, whose values are binary data in
 /// base64. `holdfast import` sets it, and the controller decodes these values.
