@@ -23,6 +23,9 @@ pub(super) type Prepared = (Config, Option<Arc<Founder>>);
 
 /// Returns the node in the data directory. Creates it if there is none. `None` if the process was asked to stop while it waited.
 pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Prepared>> {
+    if let Some(file) = &args.config {
+        return Ok(Some((Config::load(file)?, None)));
+    }
     let mut dir = NodeDir::new(&args.data_dir);
     dir.check_owner()?;
     let shown = args.data_dir.display();
@@ -58,6 +61,9 @@ pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Prepared
 /// Gives a node that the cluster did not add another identity and an empty store.
 pub(super) async fn prepare_again(args: &ServerArgs) -> anyhow::Result<Option<Prepared>> {
     let dir = NodeDir::new(&args.data_dir);
+    if args.config.is_none() && dir.config()?.is_none() {
+        return prepare(args).await;
+    }
     if let Some(folder) = bootstrap::read_folder(args, &dir, true)? {
         let address = created(&dir)?.member().map(|own| parse_address(&own.api_addr));
         return bootstrap::wait(args, &dir, &folder, address.transpose()?).await;

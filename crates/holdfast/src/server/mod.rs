@@ -4,15 +4,19 @@ mod bootstrap;
 mod check;
 mod first_start;
 mod join_by_login;
+mod pod;
 
 pub(crate) use bootstrap::check_folder;
 
 use anyhow::Context;
 use clap::Args;
+use first_start::Prepared;
+use futures::FutureExt as _;
 use holdfast_cli::dialect::Dialect;
 use holdfast_cli::{signals, systemd};
 use holdfast_memory::{DeathSignal, Hardening, Protection};
-use holdfast_node::{Config, Ended, NodeDir};
+use holdfast_node::{Config, Ended, NodeDir, RunningNode};
+use pod::{NodePod, PodFolder};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -38,7 +42,7 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 ///
 /// SIGHUP reopens the audit logs, and reloads the certificates, the log level, trusted proxies,
 /// read leases and `gameday.allow_faults`.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct ServerArgs {
     /// Data directory.
     #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
@@ -69,6 +73,10 @@ pub(crate) struct ServerArgs {
         conflicts_with = "token"
     )]
     token_file: Option<PathBuf>,
+    /// Run as a pod of this StatefulSet of the Helm chart: form or join the cluster from the chart's
+    /// values, follow its replicas, and publish the CA.
+    #[arg(long, value_name = "NAME", env = "HOLDFAST_STATEFULSET", requires = "addr", conflicts_with_all = ["bootstrap", "config", "restore_drill"])]
+    statefulset: Option<String>,
     /// Region of this node. A later start can change it.
     #[arg(long, value_name = "NAME", default_value = "")]
     region: String,
@@ -133,11 +141,9 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         signals::log_ignored(Some(rustix::process::Signal::HUP))?;
         signal(SignalKind::hangup())
     })?;
-    let prepared = match &args.config {
-        Some(file) => Some((Config::load(file)?, None)),
-        None => runtime.block_on(Box::pin(first_start::prepare(args)))?,
-    };
-    let Some((mut config, mut founder)) = prepared else {
+    let pod = NodePod::of(args)?;
+    let prepared = runtime.block_on(Box::pin(prepare(args, pod.as_ref(), first_start::prepare)))?;
+    let Some(((mut config, mut founder), mut folder)) = prepared else {
         return Ok(ExitCode::SUCCESS);
     };
     runtime.block_on(async { holdfast_node::start_telemetry(&config) });
@@ -159,26 +165,69 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         config.join_identity.clone_from(&args.identity);
         let ended = runtime.block_on(async {
             let shutdown = systemd::ready_until(signals::shutdown()?);
-            let node = holdfast_node::run(config, founder.clone(), shutdown, Arc::clone(&reload));
+            let asked = async |node: &RunningNode| match &pod {
+                Some(pod) => pod.accompany(node, folder.as_ref(), shutdown).await,
+                None => shutdown.map(|()| Ended::Asked).await,
+            };
+            let node = holdfast_node::run(config, founder.clone(), asked, Arc::clone(&reload));
             anyhow::Ok(Box::pin(node).await?)
         })?;
-        match ended {
-            Ended::Asked => return Ok(ExitCode::SUCCESS),
-            Ended::Fatal(_) => return Ok(ExitCode::from(EXIT_STORAGE)),
-            Ended::NotAdded(_) => {}
-            Ended::NotInvited if founder.is_some() => {}
-            Ended::NotInvited => anyhow::bail!(
-                "this node has not joined the cluster, and its invitation is no longer valid. Run `holdfast cluster invite` \
-                 on a member, and here the command that it prints"
-            ),
+        if let Some(code) = exit_code(&ended, args, founder.is_some())? {
+            return Ok(code);
         }
-        let again = runtime.block_on(Box::pin(first_start::prepare_again(args)))?;
-        let Some(again) = again else {
+        let again = prepare(args, pod.as_ref(), first_start::prepare_again);
+        let Some(again) = runtime.block_on(Box::pin(again))? else {
             return Ok(ExitCode::SUCCESS);
         };
-        (config, founder) = again;
+        ((config, founder), folder) = again;
         started.send_replace(config.clone());
     }
+}
+
+/// `None` if the process goes on, to join again.
+fn exit_code(
+    ended: &Ended,
+    args: &ServerArgs,
+    has_folder: bool,
+) -> anyhow::Result<Option<ExitCode>> {
+    if matches!(ended, Ended::Left | Ended::Removed) {
+        let kept = NodeDir::new(&args.data_dir).set_aside()?;
+        tracing::warn!(directory = %kept.display(), "keeping the files of the removed node; delete them when you no longer need its audit logs");
+    }
+    Ok(match ended {
+        Ended::Asked | Ended::Left => Some(ExitCode::SUCCESS),
+        Ended::Fatal(_) => Some(ExitCode::from(EXIT_STORAGE)),
+        Ended::NotInvited if !has_folder => anyhow::bail!(
+            "this node has not joined the cluster, and its invitation is no longer valid. Run `holdfast cluster invite` \
+             on a member, and here the command that it prints"
+        ),
+        Ended::NotAdded(_) | Ended::NotInvited | Ended::Removed => None,
+    })
+}
+
+/// Runs a step of `first_start`, in a pod with the folder that it needs. `None` if the process is to end.
+async fn prepare(
+    args: &ServerArgs,
+    pod: Option<&NodePod>,
+    step: impl AsyncFnOnce(&ServerArgs) -> anyhow::Result<Option<Prepared>>,
+) -> anyhow::Result<Option<(Prepared, Option<PodFolder>)>> {
+    let Some(pod) = pod else {
+        return Ok(step(args).await?.map(|prepared| (prepared, None)));
+    };
+    let folder = tokio::select! {
+        () = signals::shutdown()? => return Ok(None),
+        written = pod.write_folder() => written?,
+    };
+    let mut args = args.clone();
+    if folder.is_some() {
+        (args.bootstrap, args.join, args.token_file) =
+            (Some(PodFolder::PATH.into()), Vec::new(), None);
+    }
+    let prepared = tokio::select! {
+        prepared = step(&args) => prepared?,
+        () = pod.follow_values(folder.as_ref()) => None,
+    };
+    Ok(prepared.map(|prepared| (prepared, folder)))
 }
 
 /// Applies the configuration file at each SIGHUP, and tells the node to reload its other files.

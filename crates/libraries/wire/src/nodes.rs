@@ -11,7 +11,7 @@ pub struct HaStatus {
 }
 
 /// A member, as of its last response to the answering node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct HaMember {
     pub node_id: u64,
     pub api_address: String,
@@ -44,7 +44,7 @@ pub enum DiskLevel {
 }
 
 /// What only the member itself can observe.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MemberView {
     /// Time since each peer last answered it. A peer that never did is missing.
     pub peer_contact_ms: BTreeMap<u64, u64>,

@@ -388,6 +388,16 @@ impl NodeDir {
         Ok(())
     }
 
+    /// Renames the directory of a removed node, so that a new node can take its place. Returns the new name.
+    pub fn set_aside(&self) -> Result<PathBuf, SetupError> {
+        let mut number = 1;
+        while self.has(&self.path.with_extension(format!("removed-{number}")))? {
+            number += 1;
+        }
+        let kept = self.path.with_extension(format!("removed-{number}"));
+        self.at(&self.path, std::fs::rename(&self.path, &kept)).map(|()| kept)
+    }
+
     pub(crate) fn remove(&self, name: &str) -> Result<(), SetupError> {
         let path = self.file(name);
         let removed = if path.is_dir() {

@@ -9,6 +9,7 @@ use crate::config::{Config, ConfigError, DescriptorBudget, OPEN_FILES_MIN, Timin
 use crate::forming::Founder;
 use crate::join;
 use crate::node_dir::first_display_name;
+use crate::running::RunningNode;
 use crate::settings::LiveSettings;
 use crate::standing::Standing;
 use crate::traces::{LINKS, follow_client};
@@ -105,6 +106,10 @@ pub enum Ended {
     NotAdded(String),
     /// Its invitation has expired before it became a member.
     NotInvited,
+    /// It was asked to leave the cluster and stop.
+    Left,
+    /// The cluster has removed it.
+    Removed,
 }
 
 /// A node with its peer transport.
@@ -165,7 +170,7 @@ impl Drop for RaftThreads {
     }
 }
 
-/// Runs a node until `asked` resolves or the node fails, then stops it in order. When `reload` is
+/// Runs a node until `asked` returns or the node fails, then stops it in order. When `reload` is
 /// notified, it reopens its audit files and reloads its certificates. `asked` is first polled when the
 /// API accepts connections.
 ///
@@ -174,7 +179,7 @@ impl Drop for RaftThreads {
 pub async fn run(
     config: Config,
     founder: Option<Arc<Founder>>,
-    asked: impl Future<Output = ()> + Send,
+    asked: impl AsyncFnOnce(&RunningNode) -> Ended,
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     config.check()?;
@@ -214,7 +219,7 @@ async fn run_with(
     config: Config,
     founder: Option<Arc<Founder>>,
     port: &UdpSocket,
-    asked: impl Future<Output = ()> + Send,
+    asked: impl AsyncFnOnce(&RunningNode) -> Ended,
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     let budget = reserve_descriptors(&config)?;
@@ -247,13 +252,24 @@ async fn run_with(
 
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let serving = tokio::spawn(serve(listeners, Arc::clone(&node.service), stopped));
+    let running =
+        RunningNode { service: Arc::clone(&node.service), consensus: node.consensus.clone() };
     let ended = tokio::select! {
-        () = asked => Ended::Asked,
+        ended = asked(&running) => ended,
         why = node.consensus.fatal() => Ended::Fatal(why),
         ended = become_member(joining.as_deref(), &join_identity, &node.consensus) => ended,
     };
-    background.shutdown().await;
-    shut_down(&ended, node, stop, serving).await;
+    // A node that leaves needs its upkeep to notice its removal.
+    if ended != Ended::Left {
+        background.shutdown().await;
+    }
+    stop_serving(&ended, &node, stop, serving).await;
+    if ended == Ended::Left {
+        running.leave().await;
+        background.shutdown().await;
+    }
+    drop(running);
+    node.stop().await;
     Ok(ended)
 }
 
@@ -324,9 +340,9 @@ async fn become_member(
     }
 }
 
-async fn shut_down(
+async fn stop_serving(
     ended: &Ended,
-    node: Assembly,
+    node: &Assembly,
     stop: tokio::sync::oneshot::Sender<()>,
     serving: tokio::task::JoinHandle<()>,
 ) {
@@ -342,13 +358,14 @@ async fn shut_down(
         Ended::Fatal(why) => tracing::error!(why, "node failed, shutting down"),
         Ended::NotAdded(why) => tracing::warn!(why, "the cluster did not add this node"),
         Ended::NotInvited => tracing::error!("the invitation has expired, shutting down"),
+        Ended::Left => tracing::info!("leaving the cluster"),
+        Ended::Removed => tracing::warn!("the cluster has removed this node"),
     }
     node.service.end_log_streams();
     let _already_ended = stop.send(());
     if serving.await.is_err() {
         tracing::error!("API listener did not stop cleanly");
     }
-    node.stop().await;
 }
 
 pub(crate) fn listener_options(config: &Config) -> ListenerOptions {

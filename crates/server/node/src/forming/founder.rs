@@ -38,6 +38,8 @@ pub struct FounderOptions {
     /// See [`crate::JoinOptions::api_authorities`].
     pub api_authorities: String,
     pub apply: ApplySetup,
+    /// Adapts what the node waits for to where it runs.
+    pub reword: fn(String) -> String,
 }
 
 /// The content of `bootstrap.json`. It has a private key, so there is no `Debug`.
@@ -195,6 +197,7 @@ impl Founder {
 
     /// Shows and logs what this node waits for.
     pub(super) fn report(&self, waits_for: Option<String>) {
+        let waits_for = waits_for.map(self.options.reword);
         let mut progress = self.progress.lock();
         if progress.waits_for != waits_for {
             if let Some(waits_for) = &waits_for {

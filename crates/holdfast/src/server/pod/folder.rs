@@ -1,0 +1,171 @@
+//! Writes the bootstrap folder of a pod, from the chart's values and the state of the release.
+
+use super::{ChartValues, ClusterStart, LastReport, NodePod, ROUND};
+use anyhow::{Context as _, ensure};
+use holdfast_bootstrap::{
+    BootstrapKey, CA_FILE, FILE, INVITATION_FILE, KEY_FILE, SETUP, SetupAttempt, TomlSource,
+};
+use holdfast_cli::output::print_stderr;
+use holdfast_kubernetes::ReleaseState;
+use holdfast_transport::replace_secret_file;
+use std::io::ErrorKind;
+use std::path::{Component, Path};
+use zeroize::Zeroizing;
+
+const INVITATIONS: &str = "/etc/holdfast/invitations";
+/// What a node waits for, and how to get there in Kubernetes.
+const ADVICE: [(&str, &str); 5] = [
+    (
+        "the bootstrap key: ",
+        "a member of the cluster that this release has formed. If all volumes are lost, restore a backup with cluster.restore=true",
+    ),
+    (
+        "a restore (",
+        "a restore with cluster.restore=true, because cluster.backup.url is not empty. A new cluster needs an empty location",
+    ),
+    (
+        "empty their directories",
+        "a new start, because a volume was lost while the cluster formed. If it has never served clients, uninstall the release, delete its claims and install it again",
+    ),
+    ("has another bootstrap.toml", "all pods to get the same values, which can take a minute"),
+    (
+        "runs as a node of another cluster",
+        "the claims of an earlier cluster to be deleted, with their pods",
+    ),
+];
+
+/// What the folder was written from.
+pub(in crate::server) struct PodFolder {
+    bootstrap: String,
+    key: Zeroizing<String>,
+}
+
+impl PodFolder {
+    /// On a volume in memory.
+    pub(in crate::server) const PATH: &str = "/tmp/bootstrap";
+
+    /// Writes the setup only between two attempts, so that none reads a part of it.
+    pub(in crate::server) fn apply_setup(attempt: &SetupAttempt<'_>) -> Result<(), String> {
+        let written = || {
+            let dir = attempt.folder.path.join(SETUP);
+            empty_directory(&dir)?;
+            for (name, text) in ChartValues::read()?.setup {
+                let is_below =
+                    Path::new(&name).components().all(|it| matches!(it, Component::Normal(_)));
+                ensure!(is_below, "cluster.setup: {name:?} is not a relative path");
+                let file = dir.join(name);
+                std::fs::create_dir_all(file.parent().unwrap_or(&dir))?;
+                std::fs::write(file, text)?;
+            }
+            Ok(())
+        };
+        written().map_err(|why| format!("{why:#}"))?;
+        holdfast_cli::setup::apply(attempt)
+    }
+
+    /// Replaces advice that is meant for a machine with a folder.
+    pub(in crate::server) fn reword(waits_for: String) -> String {
+        if waits_for.starts_with("its login") {
+            return format!(
+                "{waits_for}. If it has no role for pods, see \"A cluster that you initialized\" in docs/guides/kubernetes.md"
+            );
+        }
+        let found = ADVICE.iter().find(|(part, _)| waits_for.contains(part));
+        found.map_or(waits_for, |(_, advice)| (*advice).to_owned())
+    }
+}
+
+fn empty_directory(dir: &Path) -> std::io::Result<()> {
+    match std::fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ => std::fs::create_dir_all(dir),
+    }
+}
+
+/// A release that has formed a cluster gets a key only for a restore, which creates no empty one.
+fn may_have_key(values: &ChartValues, state: &ReleaseState) -> bool {
+    values.start == ClusterStart::Restore || values.start == ClusterStart::Form && !state.has_formed
+}
+
+fn write_ca(values: &ChartValues, state: &ReleaseState) -> std::io::Result<()> {
+    if state.ca_pem.is_empty() {
+        return Ok(());
+    }
+    let pem = format!("{}\n{}", state.ca_pem, values.api_ca);
+    replace_secret_file(&Path::new(PodFolder::PATH).join(CA_FILE), pem.as_bytes())
+}
+
+impl NodePod {
+    fn needs_folder(&self) -> anyhow::Result<bool> {
+        Ok(self.dir.config()?.is_none() || self.dir.is_forming()? || self.dir.is_joining()?)
+    }
+
+    /// `None` for a member, and for the pods of a cluster that an operator has yet to initialize.
+    pub(in crate::server) async fn write_folder(&self) -> anyhow::Result<Option<PodFolder>> {
+        if !self.needs_folder()? {
+            return Ok(None);
+        }
+        let (values, is_empty) = (ChartValues::read()?, self.dir.config()?.is_none());
+        let new_key = BootstrapKey::generate().context("cannot create a bootstrap key")?;
+        let offer_key = |state: &mut ReleaseState| {
+            if is_empty && may_have_key(&values, state) && state.bootstrap_key.is_empty() {
+                state.bootstrap_key = new_key.to_text();
+            }
+        };
+        let mut last = LastReport::default();
+        let state = loop {
+            match self.release.update_state(offer_key).await {
+                Ok(state) => break state,
+                Err(error) if last.is_new(&error.text()) => {
+                    print_stderr(&format!("Waiting for the state of the release: {}", last.0));
+                }
+                Err(_) => {}
+            }
+            tokio::time::sleep(ROUND).await;
+        };
+        if values.start == ClusterStart::Manual && !state.has_formed {
+            return Ok(None);
+        }
+        let dir = Path::new(PodFolder::PATH);
+        empty_directory(dir)?;
+        // Without a key, the file names one that nobody keeps.
+        let mut public_key = new_key.public();
+        if may_have_key(&values, &state) && !state.bootstrap_key.is_empty() {
+            let key = BootstrapKey::parse(&state.bootstrap_key);
+            let invalid =
+                || format!("the Secret {}-state has an invalid {KEY_FILE}", self.statefulset);
+            public_key = key.with_context(invalid)?.public();
+            replace_secret_file(&dir.join(KEY_FILE), state.bootstrap_key.as_bytes())?;
+        }
+        let mut file = TomlSource::new(&dir.join(FILE), &values.bootstrap);
+        file.set("bootstrap.public_key", public_key.to_string())?;
+        std::fs::write(dir.join(FILE), file.text())?;
+        write_ca(&values, &state)?;
+        let invitation = Path::new(INVITATIONS).join(self.name_and_domain().0);
+        std::os::unix::fs::symlink(invitation, dir.join(INVITATION_FILE))?;
+        Ok(Some(PodFolder { bootstrap: values.bootstrap, key: state.bootstrap_key }))
+    }
+
+    /// Keeps the folder's CA current. Returns if the node must restart, because it reads the other files only once.
+    pub(in crate::server) async fn follow_values(&self, folder: Option<&PodFolder>) {
+        while let Some(folder) = folder.filter(|_| !matches!(self.needs_folder(), Ok(false))) {
+            tokio::time::sleep(ROUND).await;
+            let (Ok(values), Ok(state)) =
+                (ChartValues::read(), self.release.update_state(|_| ()).await)
+            else {
+                continue;
+            };
+            let has_other_key =
+                !state.bootstrap_key.is_empty() && state.bootstrap_key != folder.key;
+            if has_other_key
+                || values.bootstrap != folder.bootstrap
+                || write_ca(&values, &state).is_err()
+            {
+                return print_stderr(
+                    "The release has changed before this node had joined. Restarting.",
+                );
+            }
+        }
+        std::future::pending().await
+    }
+}
