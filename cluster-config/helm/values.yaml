@@ -1,4 +1,4 @@
-# The defaults run three nodes on three machines. docs/guides/kubernetes.md has the commands for the first start.
+# The defaults run three nodes on three machines. docs/guides/kubernetes.md explains how to install them.
 
 # Name of the StatefulSet and its Service, and the prefix of all other names. Each release in a cluster needs its own.
 # Enable the webhook and the controller in only one release.
@@ -17,6 +17,38 @@ image:
   # need their own.
   pullSecrets: []
 
+# The cluster that the nodes form. These values apply only once: later changes do not change a cluster that serves.
+# Without `holders` or `restore`, you initialize the first node and invite the others yourself.
+cluster:
+  # The key holders' public keys, from `holdfast ceremony enroll`:
+  #   alice: age1…
+  holders: {}
+  # How many of them must approve. 0 is a majority.
+  threshold: 0
+  # The name by which key holders recognize the cluster. Defaults to `name`.
+  displayName: ""
+  # Adds the service account NAME-admin. Anyone who can create a token or a pod in this namespace can then log in as an
+  # administrator.
+  adminServiceAccount: false
+  # The continuous backup. The nodes form no cluster if the location has files, so a lost one cannot come back empty.
+  backup:
+    # s3://BUCKET/FOLDER, az://ACCOUNT/CONTAINER/FOLDER or gs://BUCKET/FOLDER. The nodes use their workload identity, or
+    # keys in `server.env`.
+    url: ""
+    # If the store is not the cloud's. For a private CA, set SSL_CERT_FILE in `server.env`.
+    endpoint: ""
+    region: ""
+    # For a trial without a backup.
+    skip: false
+  # Input of `holdfast apply`, by file name. Policies are `policies/NAME.hcl`. The chart adds audit.hcl, secrets.hcl,
+  # kubernetes.hcl, nodes.hcl, admin.hcl, backup.hcl, policies/admin.hcl and policies/NAME-node.hcl. A file with one of these
+  # names replaces the chart's, and an empty one removes it.
+  setup: {}
+  # The variables of `server.env` and `server.envFrom` that the setup may refer to with `{ env = "NAME" }`.
+  setupVariables: []
+  # Makes empty nodes wait for a restore instead of forming a cluster.
+  restore: false
+
 # URL at which agents, the controller and the CSI provider reach Holdfast. Defaults to this release's Service.
 address: ""
 
@@ -24,7 +56,8 @@ address: ""
 ca:
   # ConfigMap with the key ca.pem, in the release's namespace and in csi.namespace. With "", they trust the system's CAs.
   configMap: holdfast-ca
-  # If set, the chart creates that ConfigMap: --set-file ca.certificate=ca.pem
+  # With `cluster.holders` or `cluster.restore`, the nodes publish their CA there. Otherwise, or if the API has your own
+  # certificate: --set-file ca.certificate=ca.pem
   certificate: ""
 
 # How the controller and injected agents log in.
@@ -46,20 +79,26 @@ podSecurityContext:
 
 server:
   enabled: true
-  # Each further node needs an invitation. Before you lower the number, remove the nodes from the cluster.
+  # The members of the cluster follow this number.
   replicas: 3
   # `required` puts each node on its own machine. With `preferred`, nodes share machines if there are too few.
   antiAffinity: required
-  # With `OnDelete`, you restart the pods after an upgrade. `RollingUpdate` does that for you, but loses the quorum if a pod is
-  # already down.
-  updateStrategy: OnDelete
+  # With `OnDelete`, you restart the pods after an upgrade, and `helm --wait` does not wait for them.
+  updateStrategy: RollingUpdate
   # How long a pod keeps serving before it is stopped, so that Services and load balancers can remove it.
   drainSeconds: 5
-  # Kubernetes does not let an upgrade change these.
+  # How long a deleted pod then goes on voting, at most, while the cluster cannot spare it.
+  stopSeconds: 600
   storage:
+    # Kubernetes does not let an upgrade change the size or the class.
     size: 10Gi
     # Defaults to the cluster's default StorageClass.
     className: ""
+    # `Delete` deletes a pod's claim with all its data when the release is uninstalled, or when the pod is scaled away.
+    # Scaling to 0 counts.
+    retention:
+      whenDeleted: Retain
+      whenScaled: Retain
   # Auto-unseal: the [[seal]] tables of docs/reference/configuration.md. Refer to credentials in `secrets`.
   #   - type: transit
   #     name: hub
@@ -91,6 +130,14 @@ server:
     annotations: {}
     # Of the Service for key holders, for controllers that read these settings there.
     serviceAnnotations: {}
+  networkPolicy:
+    # Only the nodes then reach each other's Raft port.
+    enabled: false
+    # NetworkPolicy peers that may reach the API, beside the chart's own pods. With none, all may.
+    clients: []
+    # Egress rules. With any, the nodes reach only these, DNS and each other, so include the Kubernetes API server, the seal
+    # and the backup location.
+    egress: []
   # For cloud workload identities, such as eks.amazonaws.com/role-arn.
   serviceAccountAnnotations: {}
   # Lets game days isolate nodes. The liveness probe then only checks the port, so that an isolated pod is not restarted.
@@ -151,6 +198,9 @@ webhook:
   drainSeconds: 5
   # Image of the injected agents, with `holdfast` on its PATH. Defaults to `image`.
   agentImage: ""
+  # Runs the agent as a native sidecar. By default it does from Kubernetes 1.29 on, unless `agentImage` is set. That image
+  # must have the chart's version of Holdfast, and `test`.
+  nativeSidecar: null
   # Admits pods with unknown or unsupported annotations, with a warning.
   ignoreUnsupportedAnnotations: false
   resources:
@@ -211,3 +261,19 @@ csi:
   tolerations:
     - operator: Exists
   priorityClassName: ""
+
+# For the Prometheus Operator.
+monitoring:
+  # The labels by which Prometheus selects these objects.
+  labels: {}
+  serviceMonitor:
+    enabled: false
+    # Name of a Secret with the key `token`; see docs/operations/monitoring.md.
+    tokenSecret: ""
+    interval: 15s
+  # The alerts of cluster-config/monitoring. They cover all releases, so enable them in one.
+  prometheusRule:
+    enabled: false
+
+# Further objects of the release. An item that is a string is a Helm template.
+extraObjects: []

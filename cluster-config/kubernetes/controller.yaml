@@ -204,7 +204,13 @@ spec:
           args:
             - kubernetes
             - controller
+            - --health-listen=[::]:8080
             - "--auth-path=kubernetes"
+          readinessProbe:
+            httpGet:
+              path: /healthz
+              port: 8080
+            periodSeconds: 3
           env:
             - name: HOLDFAST_ADDR
               value: "https://holdfast.holdfast.svc:8200"
@@ -218,3 +224,7 @@ spec:
         - name: ca
           configMap:
             name: "holdfast-ca"
+            # The pod starts when the key exists.
+            items:
+              - key: ca.pem
+                path: ca.pem

@@ -98,3 +98,7 @@ spec:
         - name: ca
           configMap:
             name: "holdfast-ca"
+            # The pod starts when the key exists.
+            items:
+              - key: ca.pem
+                path: ca.pem

@@ -23,6 +23,29 @@ metadata:
   name: holdfast
   namespace: "holdfast"
 ---
+# The nodes store the bootstrap key here, and later that their cluster exists.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: holdfast-state
+  namespace: "holdfast"
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: holdfast-release
+  namespace: "holdfast"
+data:
+  values.json: |
+    {
+      "apiCa": "",
+      "bootstrap": "\n[bootstrap]\nname = \"holdfast\"\npublic_key = \"\"\nexpires = \"2200-01-01T00:00:00Z\"\nrestore = true\nca_file = \"ca.pem\"\n[[bootstrap.node]]\naddress = \"holdfast-0.holdfast-nodes.holdfast.svc\"\n[[bootstrap.node]]\naddress = \"holdfast-1.holdfast-nodes.holdfast.svc\"\n[[bootstrap.node]]\naddress = \"holdfast-2.holdfast-nodes.holdfast.svc\"\n[bootstrap.join]\nmethod = \"kubernetes\"\nmount_path = \"auth/kubernetes\"\nconfig = { role = \"holdfast-node\", token_path = \"/etc/holdfast/join/token\" }\n",
+      "caConfigMaps": [],
+      "checksum": "f3d957e2e2a9fa79035169061492cb3ae770709f676f86e63d3870f7514c650e",
+      "setup": {},
+      "start": "manual"
+    }
+---
 # The auth method `kubernetes` validates tokens with the TokenReview API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -32,6 +55,35 @@ roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
   name: system:auth-delegator
+subjects:
+  - kind: ServiceAccount
+    name: holdfast
+    namespace: "holdfast"
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: holdfast-release
+  namespace: "holdfast"
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [holdfast]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [holdfast-state]
+    verbs: [get, patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: holdfast-release
+  namespace: "holdfast"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: holdfast-release
 subjects:
   - kind: ServiceAccount
     name: holdfast
@@ -57,6 +109,8 @@ kind: Service
 metadata:
   name: holdfast-nodes
   namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast-nodes
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -80,9 +134,13 @@ spec:
   # After a power failure, no node is ready until a quorum is running.
   podManagementPolicy: Parallel
   updateStrategy:
-    # A rolling update would delete a healthy pod even while another one is down.
-    type: OnDelete
-    rollingUpdate: null
+    type: RollingUpdate
+    # Without it, a pod that is deleted during an update would come back unchanged.
+    rollingUpdate:
+      partition: 0
+  persistentVolumeClaimRetentionPolicy:
+    whenDeleted: Retain
+    whenScaled: Retain
   selector:
     matchLabels:
       app.kubernetes.io/name: holdfast
@@ -94,7 +152,7 @@ spec:
       serviceAccountName: holdfast
       # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 65
+      terminationGracePeriodSeconds: 605
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -137,14 +195,18 @@ spec:
             preStop:
               exec:
                 command: [sleep, "5"]
-          # The first node creates the cluster. The others wait for an invitation in the Secret `holdfast-invitations`.
+          # Nothing here depends on `replicas`, so scaling restarts no node.
           args:
             - server
             - --data-dir=/var/lib/holdfast/node
             - --address=$(POD_NAME).holdfast-nodes.$(POD_NAMESPACE).svc
-            - --join=holdfast-0.holdfast-nodes.$(POD_NAMESPACE).svc,holdfast-1.holdfast-nodes.$(POD_NAMESPACE).svc,holdfast-2.holdfast-nodes.$(POD_NAMESPACE).svc
+            # The first node creates the cluster. The others wait for an invitation in the Secret `holdfast-invitations`.
+            - --join=holdfast-0.holdfast-nodes.$(POD_NAMESPACE).svc,holdfast-1.holdfast-nodes.$(POD_NAMESPACE).svc,holdfast-2.holdfast-nodes.$(POD_NAMESPACE).svc,holdfast.$(POD_NAMESPACE).svc
             - --token-file=/etc/holdfast/invitations/$(POD_NAME)
           env:
+            # Not a flag, so that an older image still starts.
+            - name: HOLDFAST_STATEFULSET
+              value: holdfast
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -174,8 +236,9 @@ spec:
               path: /v1/sys/health?sealedcode=200&uninitcode=200&standbycode=200&haunhealthycode=200
               port: https
               scheme: HTTPS
-            periodSeconds: 5
-            failureThreshold: 17280
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 43200
           # A sealed node passes the liveness probe, because it still replicates and votes.
           livenessProbe:
             httpGet:
@@ -185,18 +248,28 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 12
+          # The next pod is updated or evicted only when this one votes and reaches the others.
           readinessProbe:
             httpGet:
-              path: /v1/sys/health?standbyok=true
+              path: /v1/sys/health?standbyok=true&fullmember=true
               port: https
               scheme: HTTPS
-            periodSeconds: 3
+            periodSeconds: 2
             timeoutSeconds: 3
+            failureThreshold: 4
+            # By then, the other nodes have learned it too.
+            successThreshold: 3
           volumeMounts:
             - name: data
               mountPath: /var/lib/holdfast
             - name: invitations
               mountPath: /etc/holdfast/invitations
+              readOnly: true
+            - name: holdfast-release
+              mountPath: /etc/holdfast/release
+              readOnly: true
+            - name: holdfast-join
+              mountPath: /etc/holdfast/join
               readOnly: true
             - name: tmp
               mountPath: /tmp
@@ -205,6 +278,17 @@ spec:
           secret:
             secretName: holdfast-invitations
             optional: true
+        - name: holdfast-release
+          configMap:
+            name: holdfast-release
+        # The role for joining accepts only this audience.
+        - name: holdfast-join
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+                  audience: holdfast-node
+                  expirationSeconds: 600
         - name: tmp
           emptyDir:
             medium: Memory

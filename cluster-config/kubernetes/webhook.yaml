@@ -144,6 +144,7 @@ spec:
             - webhook
             - --name=holdfast-webhook
             - "--image=holdfast:0.5.0-dev"
+            - --native-sidecar
             - "--auth-path=kubernetes"
           ports:
             - name: https
@@ -166,6 +167,10 @@ spec:
         - name: ca
           configMap:
             name: "holdfast-ca"
+            # The pod starts when the key exists.
+            items:
+              - key: ca.pem
+                path: ca.pem
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration

@@ -107,6 +107,10 @@ volumes:
   - name: ca
     configMap:
       name: {{ quote . }}
+      # The pod starts when the key exists.
+      items:
+        - key: ca.pem
+          path: ca.pem
   {{- end }}
 {{- end }}
 {{- end }}

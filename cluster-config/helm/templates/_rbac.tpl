@@ -145,3 +145,23 @@ subjects:
   resourceNames: [{{ . }}]
   verbs: [get, patch]
 {{- end }}
+
+{{/* What the nodes do with their own release. Takes its name. */}}
+{{- define "holdfast.rules.release" }}
+- apiGroups: [apps]
+  resources: [statefulsets]
+  resourceNames: [{{ . }}]
+  verbs: [get]
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: [{{ . }}-state]
+  verbs: [get, patch]
+{{- end }}
+
+{{/* Takes the name of the ConfigMap. */}}
+{{- define "holdfast.rules.ca" }}
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [{{ quote . }}]
+  verbs: [get, patch]
+{{- end }}

@@ -138,6 +138,12 @@ spec:
           args:
             - kubernetes
             - controller
+            - --health-listen=[::]:8080
             {{- include "holdfast.loginArguments" . | nindent 12 }}
+          readinessProbe:
+            httpGet:
+              path: /healthz
+              port: 8080
+            periodSeconds: 3
       {{- include "holdfast.client" (dict "root" .) | trimPrefix "\n" | nindent 6 }}
 {{- end }}

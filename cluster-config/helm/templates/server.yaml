@@ -2,6 +2,8 @@
 {{- $namespace := quote .Release.Namespace }}
 {{- $own := .Values.server }}
 {{- $pod := dict "name" $name "own" $own "root" . "annotations" dict }}
+{{- $start := include "holdfast.start" . }}
+{{- include "holdfast.checkCluster" . }}
 {{- if .Values.createNamespace }}
 ---
 apiVersion: v1
@@ -22,6 +24,34 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- if dig "adminServiceAccount" false (.Values.cluster | default dict) }}
+---
+# Its tokens log in as an administrator.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}-admin
+  namespace: {{ $namespace }}
+automountServiceAccountToken: false
+{{- end }}
+---
+# The nodes store the bootstrap key here, and later that their cluster exists.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-state
+  namespace: {{ $namespace }}
+---
+{{ include "holdfast.grant" (dict "name" (print $name "-release") "namespace" .Release.Namespace "rules" (include "holdfast.rules.release" $name) "account" $name "accountNamespace" .Release.Namespace) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-release
+  namespace: {{ $namespace }}
+data:
+  values.json: |
+    {{- include "holdfast.releaseValues" . | nindent 4 }}
 {{- if .Values.rbac.tokenReview }}
 ---
 # The auth method `kubernetes` validates tokens with the TokenReview API.
@@ -75,6 +105,8 @@ kind: Service
 metadata:
   name: {{ $name }}-nodes
   namespace: {{ $namespace }}
+  labels:
+    app.kubernetes.io/name: {{ $name }}-nodes
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -99,10 +131,6 @@ spec:
       app.kubernetes.io/name: {{ $name }}
 ---
 {{- $domain := printf "%s-nodes.$(POD_NAMESPACE).svc" $name }}
-{{- $nodes := list }}
-{{- range until (int $own.replicas) }}
-{{- $nodes = append $nodes (printf "%s-%d.%s" $name . $domain) }}
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -114,13 +142,18 @@ spec:
   # After a power failure, no node is ready until a quorum is running.
   podManagementPolicy: Parallel
   updateStrategy:
-    {{- if eq ($own.updateStrategy | default "OnDelete") "OnDelete" }}
-    # A rolling update would delete a healthy pod even while another one is down.
+    {{- if eq ($own.updateStrategy | default "") "OnDelete" }}
     type: OnDelete
     rollingUpdate: null
     {{- else }}
     type: RollingUpdate
+    # Without it, a pod that is deleted during an update would come back unchanged.
+    rollingUpdate:
+      partition: 0
     {{- end }}
+  persistentVolumeClaimRetentionPolicy:
+    whenDeleted: {{ dig "retention" "whenDeleted" "Retain" $own.storage }}
+    whenScaled: {{ dig "retention" "whenScaled" "Retain" $own.storage }}
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ $name }}
@@ -129,7 +162,7 @@ spec:
       {{- include "holdfast.podMetadata" $pod | nindent 6 }}
     spec:
       {{- include "holdfast.podSettings" $pod | nindent 6 }}
-      terminationGracePeriodSeconds: {{ add 60 (dig "drainSeconds" 5 $own) }}
+      terminationGracePeriodSeconds: {{ add (dig "stopSeconds" 600 $own) (dig "drainSeconds" 5 $own) }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       affinity:
@@ -158,14 +191,24 @@ spec:
         - name: holdfast
           {{- include "holdfast.containerSettings" $pod | nindent 10 }}
           {{- include "holdfast.drain" $own | nindent 10 }}
-          # The first node creates the cluster. The others wait for an invitation in the Secret `{{ $name }}-invitations`.
+          # Nothing here depends on `replicas`, so scaling restarts no node.
           args:
             - server
             - --data-dir=/var/lib/holdfast/node
             - --address=$(POD_NAME).{{ $domain }}
-            - --join={{ join "," $nodes }}
+            {{- if eq $start "manual" }}
+            # The first node creates the cluster. The others wait for an invitation in the Secret `{{ $name }}-invitations`.
+            - --join={{ range until 3 }}{{ $name }}-{{ . }}.{{ $domain }},{{ end }}{{ $name }}.$(POD_NAMESPACE).svc
             - --token-file=/etc/holdfast/invitations/$(POD_NAME)
+            {{- else }}
+            - --statefulset={{ $name }}
+            {{- end }}
           env:
+            {{- if eq $start "manual" }}
+            # Not a flag, so that an older image still starts.
+            - name: HOLDFAST_STATEFULSET
+              value: {{ $name }}
+            {{- end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -195,6 +238,15 @@ spec:
             - name: HOLDFAST_SEAL
               value: {{ toJson . | quote }}
             {{- end }}
+            {{- $variables := dict }}
+            {{- range $own.env }}
+            {{- $_ := set $variables .name (lower (toString .value)) }}
+            {{- end }}
+            {{- $endpoint := dig "backup" "endpoint" "" (.Values.cluster | default dict) }}
+            {{- if and $endpoint (not (hasKey $variables "HOLDFAST_OUTBOUND_CLOUD_IDENTITY_HOSTS")) }}
+            - name: HOLDFAST_OUTBOUND_CLOUD_IDENTITY_HOSTS
+              value: {{ (urlParse $endpoint).hostname | quote }}
+            {{- end }}
             {{- with $own.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -210,10 +262,6 @@ spec:
               protocol: UDP
           {{- $alive := "/v1/sys/health?sealedcode=200&uninitcode=200&standbycode=200&haunhealthycode=200" }}
           {{- /* The kubelet's HTTP probes have no client certificate. */}}
-          {{- $variables := dict }}
-          {{- range $own.env }}
-          {{- $_ := set $variables .name (lower (toString .value)) }}
-          {{- end }}
           {{- $mutual := not (has (get $variables "HOLDFAST_API_TLS_REQUIRE_AND_VERIFY_CLIENT_CERT") (list "" "false")) }}
           {{- if and $mutual (not (hasKey $variables "HOLDFAST_CLIENT_CERT")) }}
           {{- fail "server.env: mutual TLS needs HOLDFAST_CLIENT_CERT, for the readiness probe and for joining" }}
@@ -232,8 +280,9 @@ spec:
               port: https
               scheme: HTTPS
             {{- end }}
-            periodSeconds: 5
-            failureThreshold: 17280
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 43200
           # A sealed node passes the liveness probe, because it still replicates and votes.
           livenessProbe:
             {{- if or $mutual $own.allowFaults }}
@@ -248,23 +297,33 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 12
+          # The next pod is updated or evicted only when this one votes and reaches the others.
           readinessProbe:
             {{- if $mutual }}
             exec:
-              command: [holdfast, status]
+              command: [holdfast, read, sys/health, standbyok=true, fullmember=true]
             {{- else }}
             httpGet:
-              path: /v1/sys/health?standbyok=true
+              path: /v1/sys/health?standbyok=true&fullmember=true
               port: https
               scheme: HTTPS
             {{- end }}
-            periodSeconds: 3
+            periodSeconds: 2
             timeoutSeconds: 3
+            failureThreshold: 4
+            # By then, the other nodes have learned it too.
+            successThreshold: 3
           volumeMounts:
             - name: data
               mountPath: /var/lib/holdfast
             - name: invitations
               mountPath: /etc/holdfast/invitations
+              readOnly: true
+            - name: holdfast-release
+              mountPath: /etc/holdfast/release
+              readOnly: true
+            - name: holdfast-join
+              mountPath: /etc/holdfast/join
               readOnly: true
             - name: tmp
               mountPath: /tmp
@@ -281,6 +340,17 @@ spec:
           secret:
             secretName: {{ $name }}-invitations
             optional: true
+        - name: holdfast-release
+          configMap:
+            name: {{ $name }}-release
+        # The role for joining accepts only this audience.
+        - name: holdfast-join
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+                  audience: {{ $name }}-node
+                  expirationSeconds: 600
         - name: tmp
           emptyDir:
             medium: Memory

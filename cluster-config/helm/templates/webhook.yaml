@@ -74,6 +74,10 @@ spec:
             - webhook
             - --name={{ $name }}
             - {{ printf "--image=%s" ($own.agentImage | default (include "holdfast.image" .)) | quote }}
+            {{- $native := and (not $own.agentImage) (semverCompare ">=1.29.0-0" .Capabilities.KubeVersion.Version) }}
+            {{- if kindIs "bool" $own.nativeSidecar | ternary $own.nativeSidecar $native }}
+            - --native-sidecar
+            {{- end }}
             {{- if $own.ignoreUnsupportedAnnotations }}
             - --ignore-unsupported-annotations
             {{- end }}

@@ -10,6 +10,8 @@ use std::time::Duration;
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cluster-config/helm");
 const ALL_COMPONENTS: &str = "--set=webhook.enabled=true,controller.enabled=true,csi.enabled=true";
 const HEADER: &str = "# Generated from the chart in cluster-config/helm by `cargo xtask reference`. See docs/guides/kubernetes.md.\n";
+const FORMING: &str =
+    "--set=cluster.holders.a=age1a,cluster.adminServiceAccount=true,cluster.backup.skip=true";
 const JSON: &str = "application/json";
 
 /// What `helm template` prints, or its error.
@@ -40,12 +42,71 @@ fn kubernetes_manifests_reference_is_current() {
         let image = concat!("\"holdfast:", env!("CARGO_PKG_VERSION"), "\"");
         assert!(expected.contains(image), "update appVersion in Chart.yaml");
         let file = format!("{CHART}/../kubernetes/{name}.yaml");
-        if std::env::var_os("HOLDFAST_UPDATE_DOCS").is_some() {
-            std::fs::write(&file, &expected).expect("a manifest");
-        }
-        let is_current = std::fs::read_to_string(&file).is_ok_and(|found| found == expected);
-        assert!(is_current, "{file} is stale: run `cargo xtask reference`");
+        assert_current(&file, &expected);
     }
+    // A chart can read only its own files.
+    let rules = std::fs::read_to_string(format!("{CHART}/../monitoring/rules.yml")).unwrap();
+    assert_current(&format!("{CHART}/files/rules.yml"), &rules);
+}
+
+fn assert_current(file: &str, expected: &str) {
+    if std::env::var_os("HOLDFAST_UPDATE_DOCS").is_some() {
+        std::fs::write(file, expected).expect("a generated file");
+    }
+    let is_current = std::fs::read_to_string(file).is_ok_and(|found| found == expected);
+    assert!(is_current, "{file} is stale: run `cargo xtask reference`");
+}
+
+fn objects(programs: &Path, args: &[&str]) -> Vec<Value> {
+    serde_saphyr::from_multiple(&template(programs, args).expect("manifests")).expect("YAML")
+}
+
+#[test]
+fn rendering_is_repeatable_and_only_pod_settings_restart_nodes() {
+    let Some(programs) = client_program("HOLDFAST_KUBERNETES") else {
+        return;
+    };
+    let pod = |args: &[&str]| {
+        let all = objects(&programs, args);
+        assert_eq!(all, objects(&programs, args));
+        assert!(all.iter().all(|it| it["kind"] != "Secret" || it["data"].is_null()));
+        all.iter().find(|it| it["kind"] == "StatefulSet").unwrap()["spec"]["template"].clone()
+    };
+    assert_eq!(pod(&[]), pod(&["--set=server.replicas=7"]));
+    let changes = "--set=server.replicas=1,cluster.holders.b=age1b,cluster.setup.a=b";
+    assert_eq!(pod(&[FORMING, ALL_COMPONENTS]), pod(&[FORMING, changes]));
+}
+
+#[test]
+fn optional_objects_fit_the_release() {
+    let Some(programs) = client_program("HOLDFAST_KUBERNETES") else {
+        return;
+    };
+    let values = json!({
+        "server": { "networkPolicy": { "enabled": true }, "storage": { "retention": { "whenScaled": "Delete" } } },
+        "monitoring": { "serviceMonitor": { "enabled": true, "tokenSecret": "a" }, "prometheusRule": { "enabled": true } },
+        "extraObjects": [{ "kind": "Plain", "text": "{{ secret }}" }, "kind: Templated\ntext: {{ .Values.name }}"],
+    });
+    let all = objects(&programs, &[&format!("--set-json={values}")]);
+    let of = |kind: &str| all.iter().find(|it| it["kind"] == kind).expect(kind);
+    assert_eq!(
+        (&of("Plain")["text"], &of("Templated")["text"]),
+        (&json!("{{ secret }}"), &json!("holdfast"))
+    );
+    let rules: Value =
+        serde_saphyr::from_str(include_str!("../../../cluster-config/monitoring/rules.yml"))
+            .unwrap();
+    assert_eq!(of("PrometheusRule")["spec"], rules);
+    let scraped = &of("ServiceMonitor")["spec"]["selector"]["matchLabels"];
+    assert!(
+        all.iter()
+            .any(|it| it["metadata"]["labels"] == *scraped && it["spec"]["clusterIP"] == "None")
+    );
+    let (nodes, policy) = (&of("StatefulSet")["spec"], &of("NetworkPolicy")["spec"]);
+    assert_eq!(policy["ingress"][0]["from"], json!([{ "podSelector": nodes["selector"] }]));
+    assert_eq!(policy["ingress"][1], json!({ "ports": [{ "port": 8200, "protocol": "TCP" }] }));
+    let retention = json!({ "whenDeleted": "Retain", "whenScaled": "Delete" });
+    assert_eq!(nodes["persistentVolumeClaimRetentionPolicy"], retention);
 }
 
 #[test]
@@ -65,6 +126,13 @@ fn wrong_values_are_refused() {
         ("--set=server.ingress.host=a.example.com", "tlsSecret"),
         ("--set=ca.certificate=ca.pem", "--set-file"),
         ("--set=server.enabled=false,csi.enabled=true", "address"),
+        ("--set=cluster.setup.a=b", "cluster.holders"),
+        ("--set=cluster.holders.a=age1a", "nobody could log in"),
+        ("--set=cluster.holders.a=age1a,cluster.setup.a=b", "cluster.backup.url"),
+        ("--set=cluster.holders.a=AGE-SECRET-KEY-1", "holders"),
+        (&format!("{FORMING},cluster.threshold=2"), "cluster.threshold"),
+        (&format!("{FORMING},cluster.setup.a/\\.\\./b=c"), "a/../b"),
+        ("--set=monitoring.serviceMonitor.enabled=true", "tokenSecret"),
     ] {
         let error = template(&programs, &[values]).expect_err(values);
         assert!(error.contains(expected), "{values}: {error}");
@@ -72,7 +140,7 @@ fn wrong_values_are_refused() {
 }
 
 #[test]
-fn pods_drain_and_an_upgrade_restarts_no_node() {
+fn pods_drain_and_take_their_settings() {
     let Some(programs) = client_program("HOLDFAST_KUBERNETES") else {
         return;
     };
@@ -83,7 +151,8 @@ fn pods_drain_and_an_upgrade_restarts_no_node() {
     ];
     let rendered = template(&programs, &args).expect("manifests");
     for expected in [
-        "type: OnDelete",
+        "type: RollingUpdate",
+        "--native-sidecar",
         r#"[sleep, "5"]"#,
         r#"[sleep, "9"]"#,
         "- name: copy",
@@ -91,6 +160,11 @@ fn pods_drain_and_an_upgrade_restarts_no_node() {
         r#"Ranges: ["10.0.0.0/8"]"#,
     ] {
         assert!(rendered.contains(expected), "{expected}");
+    }
+    for older in ["--kube-version=1.28.0", "--set=webhook.agentImage=own"] {
+        assert!(
+            !template(&programs, &[ALL_COMPONENTS, older]).unwrap().contains("--native-sidecar")
+        );
     }
 }
 
@@ -235,7 +309,7 @@ fn production_values() -> Value {
         "team": { "generatedRoles": true },
     });
     json!({
-        "server": { "seals": [seal], "secrets": ["seal"], "ingress": { "host": "a.example.com", "tlsSecret": "a" } },
+        "server": { "seals": [seal], "networkPolicy": { "enabled": true, "clients": [{ "podSelector": {} }], "egress": [{}] }, "secrets": ["seal"], "ingress": { "host": "a.example.com", "tlsSecret": "a" } },
         "controller": { "serviceAccounts": { "prod": ["app"] } },
         "rbac": { "readNamespaces": true, "engine": { "namespaces": engine }, "sync": { "namespaces": ["team"] } },
     })
@@ -257,6 +331,8 @@ async fn chart_installs_with_least_privilege() {
         "holdfast-controller cannot get secrets kube-system/any",
         "holdfast cannot create serviceaccounts/token default/default",
         "holdfast cannot get secrets default/any",
+        "holdfast may patch secrets holdfast/holdfast-state",
+        "holdfast cannot get secrets holdfast/holdfast-webhook",
     ];
     check_rights(&kubernetes, &by_default).await;
 

@@ -1,0 +1,157 @@
+{{/* How the cluster begins: form, restore or manual. With --reuse-values, `cluster` can be missing. */}}
+{{- define "holdfast.start" -}}
+{{- $cluster := .Values.cluster | default dict }}
+{{- if $cluster.restore }}restore{{ else if $cluster.holders }}form{{ else }}manual{{ end }}
+{{- end }}
+
+{{/* Not empty if the nodes fill the ConfigMap with the CA. */}}
+{{- define "holdfast.publishesCa" -}}
+{{- with .Values }}
+{{- if and .server.enabled .ca.configMap (not .ca.certificate) (ne (include "holdfast.start" $) "manual") }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The namespaces that need that ConfigMap, as JSON. */}}
+{{- define "holdfast.caNamespaces" -}}
+{{ list .Release.Namespace (ternary .Values.csi.namespace "" .Values.csi.enabled) | compact | uniq | toJson }}
+{{- end }}
+
+{{/* bootstrap.toml. The Secret NAME-state ends the power of the key, so it needs no expiry. */}}
+{{- define "holdfast.bootstrapFile" -}}
+{{- $name := .Values.name }}
+{{- $cluster := .Values.cluster | default dict }}
+{{- $forms := eq (include "holdfast.start" .) "form" }}
+[bootstrap]
+name = {{ $cluster.displayName | default $name | toJson }}
+public_key = ""
+expires = "2200-01-01T00:00:00Z"
+restore = {{ not $forms }}
+ca_file = "ca.pem"
+{{- if $forms }}
+threshold = {{ $cluster.threshold | default (len $cluster.holders | add 2 | mulf 0.5 | floor) | int }}
+holders = [{{ range $holder, $key := $cluster.holders }}{{ printf "%s=%s" $holder (trim $key) | toJson }}, {{ end }}]
+setup_variables = {{ $cluster.setupVariables | default list | toJson }}
+{{- with $cluster.backup | default dict }}{{ if .url }}
+[bootstrap.backup]
+url = {{ toJson .url }}
+endpoint = {{ .endpoint | default "" | toJson }}
+region = {{ .region | default "" | toJson }}
+{{- end }}{{ end }}
+{{- end }}
+{{- range until (int .Values.server.replicas) }}
+[[bootstrap.node]]
+address = "{{ $name }}-{{ . }}.{{ $name }}-nodes.{{ $.Release.Namespace }}.svc"
+{{- end }}
+[bootstrap.join]
+method = "kubernetes"
+mount_path = {{ include "holdfast.authMount" . | printf "auth/%s" | toJson }}
+config = { role = "{{ $name }}-node", token_path = "/etc/holdfast/join/token" }
+{{ end }}
+
+{{- define "holdfast.authMount" -}}
+{{ .Values.auth.path | trimAll "/" | trimPrefix "auth/" }}
+{{- end }}
+
+{{/* The setup of every new cluster, as YAML. A file of cluster.setup replaces the one with its name. */}}
+{{- define "holdfast.defaultSetup" -}}
+{{- $name := .Values.name }}
+{{- $mount := include "holdfast.authMount" . }}
+audit.hcl: |
+  audit "file" { options = { file_path = "stdout" } }
+secrets.hcl: |
+  secrets "secret" { type = "kv-v2" }
+kubernetes.hcl: |
+  auth {{ toJson $mount }} { type = "kubernetes" }
+  path {{ printf "auth/%s/config" $mount | toJson }} { kubernetes_host = "https://kubernetes.default.svc" }
+nodes.hcl: |
+  path {{ printf "auth/%s/role/%s-node" $mount $name | toJson }} {
+    bound_service_account_names      = ["{{ $name }}"]
+    bound_service_account_namespaces = ["{{ .Release.Namespace }}"]
+    audience                         = "{{ $name }}-node"
+    token_policies                   = ["{{ $name }}-node"]
+    token_ttl                        = "1h"
+  }
+{{- /* A glob would also match the hosts of others. */}}
+policies/{{ $name }}-node.hcl: |
+  {{- range until 31 }}
+  path "sys/cluster/invite/{{ $name }}-{{ . }}.{{ $name }}-nodes.{{ $.Release.Namespace }}.svc:8200" { capabilities = ["update", "sudo"] }
+  {{- end }}
+policies/admin.hcl: |
+  path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "subscribe", "sudo"] }
+  # The policy `default` has a rule for this path, which would override "*".
+  path "sys/leases/lookup" { capabilities = ["update", "list", "sudo"] }
+{{- if .Values.cluster.adminServiceAccount }}
+admin.hcl: |
+  path {{ printf "auth/%s/role/%s-admin" $mount $name | toJson }} {
+    bound_service_account_names      = ["{{ $name }}-admin"]
+    bound_service_account_namespaces = ["{{ .Release.Namespace }}"]
+    audience                         = "{{ $name }}-admin"
+    token_policies                   = ["admin"]
+    token_ttl                        = "1h"
+  }
+{{- end }}
+{{- with .Values.cluster.backup | default dict }}{{ if .url }}
+{{- $kind := splitList "://" .url | first }}
+{{- $parts := splitList "://" .url | last | trimSuffix "/" | splitList "/" }}
+{{- $fields := dict "continuous" true "interval" "6h" "retain" 28 "path_prefix" (rest $parts | join "/") }}
+{{- if eq $kind "s3" }}
+{{- $_ := merge $fields (dict "storage_type" "aws-s3" "aws_s3_bucket" (first $parts) "aws_s3_endpoint" .endpoint "aws_s3_region" .region) }}
+{{- else if eq $kind "gs" }}
+{{- $_ := merge $fields (dict "storage_type" "google-gcs" "google_gcs_bucket" (first $parts) "google_endpoint" .endpoint) }}
+{{- else }}
+{{- $_ := merge $fields (dict "storage_type" "azure-blob" "azure_account_name" (first $parts) "azure_container_name" (rest $parts | first) "azure_endpoint" .endpoint) }}
+{{- $_ := set $fields "path_prefix" (rest $parts | rest | join "/") }}
+{{- end }}
+backup.hcl: |
+  path "sys/storage/raft/snapshot-auto/config/continuous" {
+    {{- range $field, $value := $fields }}{{ if $value }}
+    {{ $field }} = {{ toJson $value }}
+    {{- end }}{{ end }}
+  }
+{{- end }}{{ end }}
+{{- end }}
+
+{{/* Refuses values that would be ignored, or form a cluster that nobody can use. */}}
+{{- define "holdfast.checkCluster" -}}
+{{- $cluster := .Values.cluster | default dict }}
+{{- $backup := $cluster.backup | default dict }}
+{{- $start := include "holdfast.start" . }}
+{{- if and (ne $start "manual") (not .Values.server.enabled) }}
+{{- fail "cluster.holders and cluster.restore need server.enabled" }}
+{{- else if eq $start "manual" }}
+{{- if or $cluster.setup $cluster.threshold $cluster.adminServiceAccount $cluster.displayName $backup.url }}
+{{- fail "the values below `cluster` need cluster.holders: the key holders' public keys, from `holdfast ceremony enroll`" }}
+{{- end }}
+{{- else if eq $start "form" }}
+{{- if gt (int $cluster.threshold) (len $cluster.holders) }}
+{{- fail "cluster.threshold is above the number of cluster.holders" }}
+{{- else if not (or $cluster.adminServiceAccount $cluster.setup) }}
+{{- fail "nobody could log in: set cluster.adminServiceAccount=true, or add an auth method to cluster.setup" }}
+{{- else if eq (empty $backup.url) (empty $backup.skip) }}
+{{- fail "set cluster.backup.url, which keeps a lost cluster from coming back empty, or for a trial cluster.backup.skip=true, but not both" }}
+{{- else if not .Values.rbac.tokenReview }}
+{{- fail "cluster.holders needs rbac.tokenReview, with which pods join" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* What the nodes read, as JSON. It is not part of their pod template, so a change restarts none. */}}
+{{- define "holdfast.releaseValues" -}}
+{{- $cluster := .Values.cluster | default dict }}
+{{- $start := include "holdfast.start" . }}
+{{- $setup := dict }}
+{{- if eq $start "form" }}
+{{- range $file, $text := mergeOverwrite (include "holdfast.defaultSetup" . | fromYaml) ($cluster.setup | default dict) }}
+{{- if $text }}{{ $_ := set $setup $file $text }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $configMaps := list }}
+{{- if include "holdfast.publishesCa" . }}
+{{- range include "holdfast.caNamespaces" . | fromJsonArray }}
+{{- $configMaps = append $configMaps (list . $.Values.ca.configMap) }}
+{{- end }}
+{{- end }}
+{{- $once := list ($cluster.holders | default dict) (int $cluster.threshold) ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) }}
+{{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "checksum" (toJson $once | sha256sum)
+  "apiCa" .Values.ca.certificate "caConfigMaps" $configMaps | toPrettyJson }}
+{{- end }}
