@@ -244,6 +244,24 @@ kubernetes)
   # The API server, its database and Helm.
   conda kubernetes-server=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0
   ;;
+kubelet)
+  # What tests/kubelet/bed.sh needs beside those. Debian's packages are unpacked, because they would start services.
+  [ -e /usr/bin/openssl ] || set -- openssl
+  [ -e /usr/sbin/ip ] || set -- "$@" iproute2
+  [ $# -eq 0 ] || packages "$@"
+  conda kubernetes-node=1.34.3 kubernetes-client=1.34.3 coredns=1.8.4
+  if [ ! -e "$home/debian/complete" ]; then
+    mkdir -p "$home/debian"
+    cd "$home/debian"
+    download containerd runc containernetworking-plugins busybox-static iptables libip4tc2 libip6tc2 libxtables12
+    for package in *.deb; do
+      dpkg-deb --extract "$package" .
+      rm "$package"
+    done
+    touch complete
+  fi
+  echo "$home"
+  ;;
 actionlint)
   conda actionlint=1.7.12
   ;;

@@ -57,6 +57,16 @@ impl Http {
         Self { client: builder.build().expect("an HTTP client"), ..plain }
     }
 
+    /// A client of port 8200 at an address with this name. It opens a connection for each request.
+    pub(crate) fn without_pool(name: &str, ip: std::net::IpAddr, ca: &str) -> Self {
+        let plain = Self::new(&format!("https://{name}:8200"));
+        let ca = reqwest::Certificate::from_pem_bundle(ca.as_bytes()).expect("certificates");
+        let builder = reqwest::Client::builder().timeout(Duration::from_secs(30)).no_proxy();
+        let builder = builder.tls_certs_only(ca).resolve(name, (ip, 8200).into());
+        let client = builder.http1_only().pool_max_idle_per_host(0).build();
+        Self { client: client.expect("an HTTP client"), ..plain }
+    }
+
     fn with_timeouts(base_url: &str, ca: Option<&str>, connect: Duration, total: Duration) -> Self {
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let ca =

@@ -61,12 +61,13 @@ const COMPUTING: [&str; 8] =
     ["clippy", "laptops", "docs", "binary", "doctests", "simbuild", "mutants", "sim"];
 
 /// The scripts that shellcheck checks.
-const SCRIPTS: [&str; 6] = [
+const SCRIPTS: [&str; 7] = [
     "fuzz/instrument.sh",
     "packaging/deb/postinst",
     "packaging/deb/postrm",
     "packaging/deb/prerm",
     "tests/clients/windows.sh",
+    "tests/kubelet/bed.sh",
     "xtask/src/dist/entrypoint.sh",
 ];
 

@@ -7,18 +7,23 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
+use crate::cargo::Profile;
 use crate::child::Progress;
 use crate::places::Places;
 use crate::rocksdb::{self, Need};
-use crate::sdk;
+use crate::{dist, sdk};
 
 const LIMIT: Duration = Duration::from_mins(30);
 /// With this variable, `install.sh` prints `APT_NEEDED` and the command instead of running apt.
 const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
+/// The container images of the tests' binary and of the last release.
+const IMAGE: &str = "HOLDFAST_IMAGE";
+const RELEASE_IMAGE: &str = "HOLDFAST_RELEASE_IMAGE";
+
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 16] = [
+const CLIENTS: [(&str, &str); 17] = [
     ("actionlint", "HOLDFAST_ACTIONLINT"),
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
@@ -27,6 +32,7 @@ const CLIENTS: [(&str, &str); 16] = [
     ("go", "HOLDFAST_GO"),
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
+    ("kubelet", "HOLDFAST_KUBELET"),
     ("seaweedfs", "HOLDFAST_SEAWEEDFS"),
     ("azurite", "HOLDFAST_AZURITE"),
     ("axe-core", "HOLDFAST_AXE"),
@@ -48,7 +54,10 @@ pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
     "HOLDFAST_COSIGN",
     "HOLDFAST_GENERATED_CLIENTS",
     "HOLDFAST_GO",
+    "HOLDFAST_KUBELET",
     "HOLDFAST_KUBERNETES",
+    IMAGE,
+    RELEASE_IMAGE,
     "HOLDFAST_OIDC_PROVIDER",
     "HOLDFAST_OPENTOFU",
     "HOLDFAST_PYTHON",
@@ -89,6 +98,18 @@ pub(crate) fn install_for_test(
 ) -> Result<Option<(&'static str, OsString)>> {
     if program == sdk::VARIABLE {
         return Ok(Some((sdk::VARIABLE, sdk::application(places, progress)?.into())));
+    }
+    if program == IMAGE {
+        let binary = places.built("holdfast", Profile::Dev);
+        return Ok(Some((
+            IMAGE,
+            dist::test_image(places, progress, &binary, dist::VERSION)?.into(),
+        )));
+    }
+    if program == RELEASE_IMAGE {
+        let binary = install(places, "release", progress)?;
+        let image = dist::test_image(places, progress, binary.as_ref(), "last-release")?;
+        return Ok(Some((RELEASE_IMAGE, image.into())));
     }
     match CLIENTS.into_iter().find(|(_, name)| *name == program) {
         Some((client, name)) => Ok(Some((name, install(places, client, progress)?.into()))),

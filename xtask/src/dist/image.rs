@@ -28,7 +28,7 @@ const UNUSED: [&str; 6] = [
 ];
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
-pub(super) fn make(dist: &mut Dist<'_>, tree: &Path) -> Result<()> {
+pub(super) fn make(dist: &mut Dist<'_>, tree: &Path, tag: &str) -> Result<()> {
     let root = dist.work.join("image");
     add_packages(dist, &root)?;
     add_certificates(&root)?;
@@ -51,7 +51,7 @@ pub(super) fn make(dist: &mut Dist<'_>, tree: &Path) -> Result<()> {
     dist.run(tar.args(["-cf", "layer", "-C", "image", "."]))?;
     fs::create_dir(root.join(DATA))?;
     dist.run(dist.tar(USER).args(["-rf", "layer", "-C", "image", DATA]))?;
-    archives(dist)
+    archives(dist, tag)
 }
 
 fn add_packages(dist: &mut Dist<'_>, root: &Path) -> Result<()> {
@@ -95,8 +95,8 @@ fn add_certificates(root: &Path) -> Result<()> {
 
 /// Writes the image in two formats. containerd, which kind and Docker use, completes a name without a registry only in
 /// Docker's format, and finds no image under an incomplete name.
-fn archives(dist: &mut Dist<'_>) -> Result<()> {
-    let name = format!("holdfast:{VERSION}");
+fn archives(dist: &mut Dist<'_>, tag: &str) -> Result<()> {
+    let name = format!("holdfast:{tag}");
     let architecture = dist.names.architecture;
     let uncompressed = sha256(dist, "layer")?;
     dist.run(Command::new("gzip").args([&format!("-n{}", dist.level), "layer"]))?;

@@ -183,6 +183,28 @@ pub(crate) fn ci(places: &Places, binary: &Path, progress: &mut Progress) -> Res
     Ok(note.to_owned())
 }
 
+/// Makes the image `holdfast:TAG` for the tests with pods, without its documents. Returns the archive.
+pub(crate) fn test_image(
+    places: &Places,
+    progress: &mut Progress,
+    binary: &Path,
+    tag: &str,
+) -> Result<String> {
+    let out = &places.target.join(format!("image-{tag}"));
+    rustix::process::umask(Mode::WGRP | Mode::WOTH);
+    if out.exists() {
+        fs::remove_dir_all(out)?;
+    }
+    let (names, commit) = (Names::new()?, Commit::read(places, progress)?);
+    let mut dist = Dist { places, progress, names, commit, level: 1, out, work: out.join("work") };
+    let tree = dist.work.join("tree");
+    ["bin", "share/doc"].iter().try_for_each(|part| fs::create_dir_all(tree.join(part)))?;
+    dist.run(Command::new("strip").arg("-o").arg(tree.join("bin/holdfast")).arg(binary))?;
+    image::make(&mut dist, &tree, tag)?;
+    fs::remove_dir_all(&dist.work)?;
+    Ok(out.join(&dist.names.docker).to_string_lossy().into_owned())
+}
+
 pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
@@ -229,7 +251,7 @@ pub(crate) fn make(
     dist.add_documents(&documents, &dependencies)?;
     dist.tarball()?;
     deb::make(&mut dist, &tree)?;
-    image::make(&mut dist, &tree)?;
+    image::make(&mut dist, &tree, VERSION)?;
     fs::remove_dir_all(&dist.work)?;
     dist.checksums()
 }
