@@ -53,11 +53,11 @@ impl PastTimes {
 }
 
 /// Whether the tests with these IDs must not run at once. Under root, Chromium raises its priority, and starves a load
-/// test that waits for a number of operations.
+/// test that waits for a number of operations. Kubernetes with five nodes needs the whole machine.
 fn contend(one: &str, other: &str) -> bool {
-    ["system ui::", "workload --integration "]
-        .iter()
-        .all(|kind| one.starts_with(kind) || other.starts_with(kind))
+    let is_either = |kind: &str| one.starts_with(kind) || other.starts_with(kind);
+    is_either("system ui::") && is_either("workload --integration ")
+        || is_either("system kubernetes::pods::")
 }
 
 #[cfg(test)]
@@ -65,10 +65,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_browser_and_a_load_test_contend() {
+    fn browser_contends_with_load_and_pods_with_all() {
         let (browser, load) = ("system ui::a", "workload --integration b");
         assert!(contend(browser, load) && contend(load, browser));
         assert!(!contend(browser, browser) && !contend(load, "system cli::c"));
+        assert!(contend(load, "system kubernetes::pods::d"));
     }
 
     #[test]

@@ -67,6 +67,7 @@ const INTEROP: &[&str] = &[
     "system generated_clients::",
     "system go_client::",
     "system hvac::",
+    "system kubernetes::pods::",
     "system kubernetes::secrets_reach_kubernetes",
     "system migrate::",
     "system oidc::browser_login_works_with_a_real_provider",

@@ -1,6 +1,8 @@
 //! The components for Kubernetes with a real API server, from the manifests in `cluster-config/kubernetes`. Each component runs
 //! with the rights that its manifest gives it.
 
+mod pods;
+
 use crate::envoy::over_socket;
 use crate::members::Machine;
 use holdfast_proto::secrets_store::csi_driver_provider_client::CsiDriverProviderClient;
