@@ -196,6 +196,8 @@ fn record_own_leadership(inner: &Inner) {
 fn check_round_trips(inner: &Inner, views: &BTreeMap<u64, PeerView>) {
     let too_slow = views
         .iter()
+        // The last measurement of a node that has stopped must not last.
+        .filter(|(_, view)| view.answered_at.elapsed() < FAR_TIME / 3)
         .find_map(|(id, view)| inner.timing.check_round_trip(*id, view.rtt).err())
         .map(|error| error.to_string());
     let mut far_since = inner.far_since.lock();

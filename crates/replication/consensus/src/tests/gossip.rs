@@ -193,6 +193,25 @@ async fn long_round_trip_is_reported_if_it_lasts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn last_round_trip_of_a_stopped_node_is_not_reported() {
+    let mut cluster = Cluster::memory(3).up().await;
+    cluster.memory_net().delay(NodeId(1), NodeId(3), Duration::from_millis(60));
+    eventually("a long round trip", async || {
+        let since = *cluster.node(1).inner.far_since.lock();
+        since.is_some_and(|since| since.elapsed() > Duration::from_secs(3))
+    })
+    .await;
+    cluster.stop(3).await;
+    eventually("the end of the suspicion", async || {
+        let trouble = cluster.node(1).status().trouble().unwrap_or_default();
+        assert!(!trouble.contains("`wan`"), "{trouble}");
+        cluster.node(1).inner.far_since.lock().is_none()
+    })
+    .await;
+    cluster.down().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn clock_advances_while_something_can_expire() {
     let cluster = Cluster::memory(3)
         .with_options(|options| options.needs_tick = Arc::new(|| true))
