@@ -41,8 +41,10 @@ data:
       "apiCa": "",
       "bootstrap": "\n[bootstrap]\nname = \"holdfast\"\npublic_key = \"\"\nexpires = \"2200-01-01T00:00:00Z\"\nrestore = true\nca_file = \"ca.pem\"\n[[bootstrap.node]]\naddress = \"holdfast-0.holdfast-nodes.holdfast.svc\"\n[[bootstrap.node]]\naddress = \"holdfast-1.holdfast-nodes.holdfast.svc\"\n[[bootstrap.node]]\naddress = \"holdfast-2.holdfast-nodes.holdfast.svc\"\n[bootstrap.join]\nmethod = \"kubernetes\"\nmount_path = \"auth/kubernetes\"\nconfig = { role = \"holdfast-node\", token_path = \"/etc/holdfast/join/token\" }\n",
       "caConfigMaps": [],
-      "checksum": "f3d957e2e2a9fa79035169061492cb3ae770709f676f86e63d3870f7514c650e",
+      "holdersChecksum": "f6fa7209ef1bbf881559d671e05b4f0ffedefeedc078f19665df12ae017e659e",
+      "replicas": 3,
       "setup": {},
+      "setupChecksum": "6ab8b5a6588f029efd60a0460e4f5bb46edda75662eb6a51e2802eb2fc076718",
       "start": "manual"
     }
 ---

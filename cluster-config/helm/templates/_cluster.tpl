@@ -151,7 +151,9 @@ backup.hcl: |
 {{- $configMaps = append $configMaps (list . $.Values.ca.configMap) }}
 {{- end }}
 {{- end }}
-{{- $once := list ($cluster.holders | default dict) (int $cluster.threshold) ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) }}
-{{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "checksum" (toJson $once | sha256sum)
+{{- $holders := list ($cluster.holders | default dict) (int $cluster.threshold) | toJson | sha256sum }}
+{{- $rest := list ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) | toJson | sha256sum }}
+{{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "replicas" (int .Values.server.replicas)
+  "holdersChecksum" $holders "setupChecksum" $rest
   "apiCa" .Values.ca.certificate "caConfigMaps" $configMaps | toPrettyJson }}
 {{- end }}

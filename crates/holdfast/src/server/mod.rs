@@ -225,7 +225,7 @@ async fn prepare(
     }
     let prepared = tokio::select! {
         prepared = step(&args) => prepared?,
-        () = pod.follow_values(folder.as_ref()) => None,
+        () = pod.follow_values(folder.as_ref(), || false) => None,
     };
     Ok(prepared.map(|prepared| (prepared, folder)))
 }

@@ -51,6 +51,14 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     let (mut signals, hangups) = (Signals::listen()?, Signals::listen()?);
     let _pid_file = config.pid_file.take().map(pid_file).transpose()?;
     let revoke_grace = config.auto_auth.as_ref().and_then(|auth| auth.revoke_grace);
+    if config.ready_file.is_some()
+        && (config.exits_after_auth
+            || config.auto_auth.as_ref().is_some_and(|auth| auth.wrap_ttl.is_some()))
+    {
+        return Err(Error::invalid(
+            "--ready-file does not work with exit_after_auth or a method's wrap_ttl",
+        ));
+    }
     let (sender, login) = Login::channel();
     let keeper = keeper(&mut config, &connection, sender)?;
     let mut tasks: JoinSet<Result<u8, Error>> = JoinSet::new();

@@ -12,7 +12,8 @@ use zeroize::Zeroizing;
 const KEY: &str = "bootstrap.key";
 const CA: &str = "ca.pem";
 const FORMED: &str = "formed";
-const CHECKSUM: &str = "setup-checksum";
+const HOLDERS: &str = "holders-checksum";
+const SETUP: &str = "setup-checksum";
 
 /// The content of the Secret. A text that it lacks is empty. There is no `Debug`, because of the key.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -21,7 +22,9 @@ pub struct ReleaseState {
     /// The CA certificates with which an empty pod verifies the cluster before it logs in.
     pub ca_pem: String,
     pub has_formed: bool,
-    /// Of the holders and the setup with which the cluster has formed.
+    /// Of the values with which the cluster was initialized.
+    pub holders_checksum: String,
+    /// Of those with which its setup has ended.
     pub setup_checksum: String,
 }
 
@@ -35,7 +38,8 @@ impl ReleaseState {
             bootstrap_key: Zeroizing::new(text(KEY)?),
             ca_pem: text(CA)?,
             has_formed: !text(FORMED)?.is_empty(),
-            setup_checksum: text(CHECKSUM)?,
+            holders_checksum: text(HOLDERS)?,
+            setup_checksum: text(SETUP)?,
         })
     }
 
@@ -44,7 +48,8 @@ impl ReleaseState {
         let value = |text: &str| (!text.is_empty()).then(|| BASE64_STANDARD.encode(text));
         json!({
             KEY: value(&self.bootstrap_key), CA: value(&self.ca_pem),
-            FORMED: value(if self.has_formed { "true" } else { "" }), CHECKSUM: value(&self.setup_checksum),
+            FORMED: value(if self.has_formed { "true" } else { "" }),
+            HOLDERS: value(&self.holders_checksum), SETUP: value(&self.setup_checksum),
         })
     }
 }
@@ -80,6 +85,12 @@ impl HelmRelease {
             Err(error) if !matches!(error.status(), Some(401 | 403)) => Err(error),
             _ => Ok(0),
         }
+    }
+
+    pub async fn has_ready_majority(&self) -> Result<bool, ApiError> {
+        let set = self.api.get(&self.statefulset).await?.unwrap_or_default();
+        let count = |value: &Json| value.as_u64().unwrap_or(0);
+        Ok(count(&set["status"]["readyReplicas"]) * 2 > count(&set["spec"]["replicas"]))
     }
 
     /// Returns the state after a change. It fails if another pod has changed it meanwhile.

@@ -259,6 +259,11 @@ async fn job_and_deployment_get_their_secrets() {
     admin.put_secret("app/db", json!({ "password": "the second" })).await;
     bed.until(size, "23 /vault/secrets/db.env").await;
 
+    helm(&bed, &format!("{flags} --set cluster.threshold=3")).await;
+    // A change of the pod makes the kubelet update its ConfigMap now.
+    bed.run("kubectl annotate pod holdfast-0 changed=true").await;
+    await_log(&bed, 0, "changed values below `cluster` do not apply").await;
+
     // Neither an application nor the nodes' ordinary token gets an invitation.
     for token in ["-n default app --audience holdfast-node", "holdfast"] {
         let jwt = bed.run(&format!("kubectl create token {token}")).await;
@@ -411,7 +416,7 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
     .await;
     approve(&bed, 0).await;
     for pod in 1..3 {
-        await_log(&bed, pod, "the key holders to unseal the cluster:").await;
+        await_log(&bed, pod, "waits_for=\"the key holders").await;
     }
     approve(&bed, 0).await;
     helm(&bed, &format!("{flags} --wait")).await;

@@ -5,9 +5,9 @@ use anyhow::{Context as _, ensure};
 use holdfast_bootstrap::{
     BootstrapKey, CA_FILE, FILE, INVITATION_FILE, KEY_FILE, SETUP, SetupAttempt, TomlSource,
 };
+use holdfast_cli::new_file;
 use holdfast_cli::output::print_stderr;
 use holdfast_kubernetes::ReleaseState;
-use holdfast_transport::replace_secret_file;
 use std::io::ErrorKind;
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
@@ -17,7 +17,7 @@ const INVITATIONS: &str = "/etc/holdfast/invitations";
 const ADVICE: [(&str, &str); 5] = [
     (
         "the bootstrap key: ",
-        "a member of the cluster that this release has formed. If all volumes are lost, restore a backup with cluster.restore=true",
+        "a member of the cluster that this release has formed. If all volumes are lost, restore a backup with cluster.restore=true, or uninstall the release to begin a new cluster",
     ),
     (
         "a restore (",
@@ -37,6 +37,7 @@ const ADVICE: [(&str, &str); 5] = [
 /// What the folder was written from.
 pub(in crate::server) struct PodFolder {
     bootstrap: String,
+    replicas: u64,
     key: Zeroizing<String>,
 }
 
@@ -55,7 +56,7 @@ impl PodFolder {
                 ensure!(is_below, "cluster.setup: {name:?} is not a relative path");
                 let file = dir.join(name);
                 std::fs::create_dir_all(file.parent().unwrap_or(&dir))?;
-                std::fs::write(file, text)?;
+                new_file::replace(&file, &text)?;
             }
             Ok(())
         };
@@ -92,7 +93,7 @@ fn write_ca(values: &ChartValues, state: &ReleaseState) -> std::io::Result<()> {
         return Ok(());
     }
     let pem = format!("{}\n{}", state.ca_pem, values.api_ca);
-    replace_secret_file(&Path::new(PodFolder::PATH).join(CA_FILE), pem.as_bytes())
+    new_file::replace(&Path::new(PodFolder::PATH).join(CA_FILE), &pem)
 }
 
 impl NodePod {
@@ -135,35 +136,52 @@ impl NodePod {
             let invalid =
                 || format!("the Secret {}-state has an invalid {KEY_FILE}", self.statefulset);
             public_key = key.with_context(invalid)?.public();
-            replace_secret_file(&dir.join(KEY_FILE), state.bootstrap_key.as_bytes())?;
+            new_file::replace(&dir.join(KEY_FILE), &state.bootstrap_key)?;
         }
         let mut file = TomlSource::new(&dir.join(FILE), &values.bootstrap);
         file.set("bootstrap.public_key", public_key.to_string())?;
-        std::fs::write(dir.join(FILE), file.text())?;
+        new_file::replace(&dir.join(FILE), file.text())?;
         write_ca(&values, &state)?;
         let invitation = Path::new(INVITATIONS).join(self.name_and_domain().0);
         std::os::unix::fs::symlink(invitation, dir.join(INVITATION_FILE))?;
-        Ok(Some(PodFolder { bootstrap: values.bootstrap, key: state.bootstrap_key }))
+        Ok(Some(PodFolder {
+            bootstrap: values.bootstrap,
+            replicas: values.replicas,
+            key: state.bootstrap_key,
+        }))
     }
 
     /// Keeps the folder's CA current. Returns if the node must restart, because it reads the other files only once.
-    pub(in crate::server) async fn follow_values(&self, folder: Option<&PodFolder>) {
-        while let Some(folder) = folder.filter(|_| !matches!(self.needs_folder(), Ok(false))) {
+    pub(in crate::server) async fn follow_values(
+        &self,
+        folder: Option<&PodFolder>,
+        is_initialized: impl Fn() -> bool,
+    ) {
+        while let Some(folder) = folder {
             tokio::time::sleep(ROUND).await;
-            let (Ok(values), Ok(state)) =
-                (ChartValues::read(), self.release.update_state(|_| ()).await)
-            else {
-                continue;
+            let read = (ChartValues::read(), self.release.update_state(|_| ()).await);
+            if matches!(self.needs_folder(), Ok(false)) {
+                break;
+            }
+            let (Ok(values), Ok(state)) = read else { continue };
+            // A restart seals an initialized node. That needs one only if it waits for a pod that will not come.
+            let is_outdated = if is_initialized() {
+                values.replicas < folder.replicas
+            } else {
+                let has_other_key =
+                    !state.bootstrap_key.is_empty() && state.bootstrap_key != folder.key;
+                has_other_key || values.bootstrap != folder.bootstrap
             };
-            let has_other_key =
-                !state.bootstrap_key.is_empty() && state.bootstrap_key != folder.key;
-            if has_other_key
-                || values.bootstrap != folder.bootstrap
-                || write_ca(&values, &state).is_err()
-            {
+            if is_outdated {
                 return print_stderr(
                     "The release has changed before this node had joined. Restarting.",
                 );
+            }
+            if let Err(error) = write_ca(&values, &state) {
+                return print_stderr(&format!(
+                    "Cannot write to {}: {error}. Restarting.",
+                    PodFolder::PATH
+                ));
             }
         }
         std::future::pending().await

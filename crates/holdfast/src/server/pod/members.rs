@@ -126,10 +126,13 @@ impl NodePod {
             } else if led.elapsed() >= ALONE_TIME {
                 led = Instant::now();
                 let pod = self.name_and_domain().0;
-                tracing::warn!(
-                    command = format!("kubectl delete pvc/data-{pod} pod/{pod}"),
-                    "this node has no leader; if most other pods are ready and reach it over UDP, its volume is outdated or of another cluster: save its audit logs, and replace it"
-                );
+                // Without a quorum, this volume may be needed for a recovery.
+                if matches!(self.release.has_ready_majority().await, Ok(true)) {
+                    tracing::warn!(
+                        command = format!("kubectl delete pvc/data-{pod} pod/{pod}"),
+                        "the cluster serves without this node; unless UDP between the pods is blocked, its volume is outdated or of another cluster, so replace it"
+                    );
+                }
             }
         }
     }

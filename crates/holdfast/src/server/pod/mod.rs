@@ -34,8 +34,10 @@ struct ChartValues {
     bootstrap: String,
     /// The files of the setup, by their paths.
     setup: BTreeMap<String, String>,
-    /// Of the holders and the setup.
-    checksum: String,
+    /// The number of nodes in that file.
+    replicas: u64,
+    holders_checksum: String,
+    setup_checksum: String,
     start: ClusterStart,
     /// Who has issued the certificate of the API, if not the cluster.
     api_ca: String,
@@ -93,7 +95,7 @@ impl NodePod {
     ) -> Ended {
         let is_stopped = tokio::select! {
             () = stopped => true,
-            () = self.follow_values(folder) => false,
+            () = self.follow_values(folder, || node.is_initialized()) => false,
             () = self.until_removed(node) => return Ended::Removed,
             never = self.remove_surplus(node) => match never {},
             never = self.publish(node) => match never {},

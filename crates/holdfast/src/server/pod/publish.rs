@@ -13,7 +13,8 @@ struct PublishedFacts {
     ca_pem: String,
     is_initialized: bool,
     is_forming: bool,
-    checksum: String,
+    holders: String,
+    setup: String,
 }
 
 impl NodePod {
@@ -38,7 +39,8 @@ impl NodePod {
     ) -> anyhow::Result<()> {
         let values = ChartValues::read()?;
         let facts = PublishedFacts {
-            checksum: values.checksum,
+            holders: values.holders_checksum,
+            setup: values.setup_checksum,
             ca_pem: holdfast_text::read(&self.dir.file("ca.pem"))?.to_string(),
             is_initialized: node.is_initialized(),
             is_forming: self.dir.is_forming()?,
@@ -48,22 +50,27 @@ impl NodePod {
         }
         let state = self.release.update_state(|state| {
             state.ca_pem.clone_from(&facts.ca_pem);
-            state.has_formed |= facts.is_initialized;
+            if facts.is_initialized && !state.has_formed {
+                (state.has_formed, state.holders_checksum) = (true, facts.holders.clone());
+            }
             if facts.is_initialized && !facts.is_forming {
                 state.bootstrap_key.clear();
                 if state.setup_checksum.is_empty() {
-                    state.setup_checksum.clone_from(&facts.checksum);
+                    state.setup_checksum.clone_from(&facts.setup);
                 }
             }
         });
-        let checksum = state.await?.setup_checksum;
+        let state = state.await?;
         for (namespace, name) in &values.ca_config_maps {
             self.release.publish_ca(namespace, name, &facts.ca_pem).await?;
         }
-        let is_changed = !checksum.is_empty() && checksum != facts.checksum;
+        let is_changed =
+            [(state.holders_checksum, &facts.holders), (state.setup_checksum, &facts.setup)]
+                .iter()
+                .any(|(applied, wanted)| !applied.is_empty() && applied != *wanted);
         if is_changed && published.as_ref().is_none_or(|(known, _)| *known != facts) {
             tracing::warn!(
-                "cluster.holders and cluster.setup apply only to a new cluster; change this one with a rekey or `holdfast apply`"
+                "changed values below `cluster` do not apply to this cluster, which exists; use a rekey for its holders, and `holdfast apply` for the rest"
             );
         }
         *published = Some((facts, Instant::now()));

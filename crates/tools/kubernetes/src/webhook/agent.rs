@@ -62,7 +62,7 @@ impl Agent {
         })
     }
 
-    /// Whether the init container can do more than the sidecar's start: run the pod's own configuration, or fail the pod.
+    /// Only an init container can have a configuration of its own, or make the pod fail.
     pub(super) fn needs_init_container(&self) -> bool {
         let Configuration::Generated { init, .. } = &self.configuration else {
             return true;

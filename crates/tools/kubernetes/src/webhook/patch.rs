@@ -29,11 +29,10 @@ struct Wanted {
 }
 
 impl Wanted {
-    fn of(all: &mut Annotations, is_own_image: bool, needs_init: bool) -> Result<Self, String> {
+    fn of(all: &mut Annotations, can_probe: bool, needs_init: bool) -> Result<Self, String> {
         let only_init = all.flag("agent-pre-populate-only", false)?;
         let populates = all.flag("agent-pre-populate", true)? || only_init;
-        // Another image may lack the flag and the program of the probe.
-        let waits = populates && !only_init && is_own_image;
+        let waits = populates && !only_init && can_probe;
         Ok(Self { init: populates && (needs_init || !waits), sidecar: !only_init, waits })
     }
 }
@@ -51,7 +50,10 @@ pub(super) fn operations(
     let (image, init_changes) = (image(all, defaults)?, changes(all, "agent-init-json-patch")?);
     let is_native = defaults.has_native_sidecars;
     let needs_init = agent.needs_init_container() || !init_changes.is_empty();
-    let wanted = Wanted::of(all, is_native && image == defaults.image, needs_init)?;
+    // Another image may lack the probe's program, and a pod's own templates may need the application to run.
+    let is_known =
+        image == defaults.image && matches!(agent.configuration, Configuration::Generated { .. });
+    let wanted = Wanted::of(all, is_native && is_known, needs_init)?;
     if wanted.waits {
         volumes.add_memory("holdfast-agent-state", STATE);
     }
