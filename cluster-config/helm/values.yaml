@@ -28,7 +28,7 @@ cluster:
   # The name by which key holders recognize the cluster. Defaults to `name`.
   displayName: ""
   # Adds the service account NAME-admin. Anyone who can create a token or a pod in this namespace can then log in as an
-  # administrator.
+  # administrator. To end that, delete the role auth/kubernetes/role/NAME-admin; this value only removes the account.
   adminServiceAccount: false
   # The continuous backup. The nodes form no cluster if the location has files, so a lost one cannot come back empty.
   backup:

@@ -44,7 +44,7 @@ data:
       "holdersChecksum": "f6fa7209ef1bbf881559d671e05b4f0ffedefeedc078f19665df12ae017e659e",
       "replicas": 3,
       "setup": {},
-      "setupChecksum": "6ab8b5a6588f029efd60a0460e4f5bb46edda75662eb6a51e2802eb2fc076718",
+      "setupChecksum": "39911d5bb683c169045a2b8b18e0c21c885c779a8d638b6b31689b6cf65f2f35",
       "start": "manual"
     }
 ---

@@ -125,6 +125,8 @@ backup.hcl: |
 {{- else if eq $start "form" }}
 {{- if gt (int $cluster.threshold) (len $cluster.holders) }}
 {{- fail "cluster.threshold is above the number of cluster.holders" }}
+{{- else if ne (values $cluster.holders | uniq | len) (len $cluster.holders) }}
+{{- fail "cluster.holders has the same key twice" }}
 {{- else if not (or $cluster.adminServiceAccount $cluster.setup) }}
 {{- fail "nobody could log in: set cluster.adminServiceAccount=true, or add an auth method to cluster.setup" }}
 {{- else if eq (empty $backup.url) (empty $backup.skip) }}
@@ -152,7 +154,7 @@ backup.hcl: |
 {{- end }}
 {{- end }}
 {{- $holders := list ($cluster.holders | default dict) (int $cluster.threshold) | toJson | sha256sum }}
-{{- $rest := list ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) | toJson | sha256sum }}
+{{- $rest := list ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) (empty $cluster.adminServiceAccount) | toJson | sha256sum }}
 {{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "replicas" (int .Values.server.replicas)
   "holdersChecksum" $holders "setupChecksum" $rest
   "apiCa" .Values.ca.certificate "caConfigMaps" $configMaps | toPrettyJson }}

@@ -130,6 +130,7 @@ fn wrong_values_are_refused() {
         ("--set=cluster.holders.a=age1a", "nobody could log in"),
         ("--set=cluster.holders.a=age1a,cluster.setup.a=b", "cluster.backup.url"),
         ("--set=cluster.holders.a=AGE-SECRET-KEY-1", "holders"),
+        (&format!("{FORMING},cluster.holders.b=age1a"), "same key twice"),
         (&format!("{FORMING},cluster.threshold=2"), "cluster.threshold"),
         (&format!("{FORMING},cluster.setup.a/\\.\\./b=c"), "a/../b"),
         ("--set=monitoring.serviceMonitor.enabled=true", "tokenSecret"),

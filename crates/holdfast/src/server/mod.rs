@@ -74,8 +74,8 @@ pub(crate) struct ServerArgs {
     )]
     token_file: Option<PathBuf>,
     /// Run as a pod of this StatefulSet of the Helm chart: form or join the cluster from the chart's
-    /// values, follow its replicas, and publish the CA.
-    #[arg(long, value_name = "NAME", env = "HOLDFAST_STATEFULSET", requires = "addr", conflicts_with_all = ["bootstrap", "config", "restore_drill"])]
+    /// values, follow its replicas, and publish the CA. With --token-file, HOLDFAST_STATEFULSET sets it too.
+    #[arg(long, value_name = "NAME", requires = "addr", conflicts_with_all = ["bootstrap", "config", "restore_drill"])]
     statefulset: Option<String>,
     /// Region of this node. A later start can change it.
     #[arg(long, value_name = "NAME", default_value = "")]
@@ -218,7 +218,7 @@ async fn prepare(
         () = signals::shutdown()? => return Ok(None),
         written = pod.write_folder() => written?,
     };
-    let mut args = args.clone();
+    let mut args = ServerArgs { statefulset: Some(pod.statefulset.clone()), ..args.clone() };
     if folder.is_some() {
         (args.bootstrap, args.join, args.token_file) =
             (Some(PodFolder::PATH.into()), Vec::new(), None);

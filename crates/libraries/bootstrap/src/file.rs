@@ -187,7 +187,11 @@ impl BootstrapFile {
         let (mut names, mut keys) = (BTreeSet::new(), BTreeSet::new());
         for (at, line) in self.holders.iter().enumerate() {
             let key = format!("holders[{at}]");
-            let holder = NamedHolder::parse(line).map_err(|why| (key.clone(), why.to_string()))?;
+            // A longer text before the sign could be a key.
+            let name = line.split_once('=').map(|(name, _)| name).filter(|name| name.len() <= 32);
+            let whose = name.map(|name| format!(" (holder {name:?})")).unwrap_or_default();
+            let holder =
+                NamedHolder::parse(line).map_err(|why| (key.clone(), format!("{why}{whose}")))?;
             if !names.insert(holder.name.to_lowercase()) {
                 return fault(&key, "has the name of another holder");
             }

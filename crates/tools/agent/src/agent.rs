@@ -51,14 +51,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     let (mut signals, hangups) = (Signals::listen()?, Signals::listen()?);
     let _pid_file = config.pid_file.take().map(pid_file).transpose()?;
     let revoke_grace = config.auto_auth.as_ref().and_then(|auth| auth.revoke_grace);
-    if config.ready_file.is_some()
-        && (config.exits_after_auth
-            || config.auto_auth.as_ref().is_some_and(|auth| auth.wrap_ttl.is_some()))
-    {
-        return Err(Error::invalid(
-            "--ready-file does not work with exit_after_auth or a method's wrap_ttl",
-        ));
-    }
+    reload::check_ready_file(&config)?;
     let (sender, login) = Login::channel();
     let keeper = keeper(&mut config, &connection, sender)?;
     let mut tasks: JoinSet<Result<u8, Error>> = JoinSet::new();
@@ -88,12 +81,8 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
         tasks.spawn(envoy::serve(wanted, Arc::clone(&sources)));
     }
     let config = Arc::new(config);
-    tasks.spawn(reload::keep_written(
-        Arc::clone(&config),
-        Arc::clone(&sources),
-        first_login,
-        hangups,
-    ));
+    let (own, shared) = (Arc::clone(&config), Arc::clone(&sources));
+    tasks.spawn(reload::keep_written(own, shared, first_login, hangups));
     let stop = signals.sender();
     let mut command = pin!(systemd::ready_until(async {
         match &exec {

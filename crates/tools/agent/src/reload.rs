@@ -13,6 +13,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+/// Refuses a ready file that would never be created.
+pub(crate) fn check_ready_file(config: &Config) -> Result<(), Error> {
+    let is_wrapped = config.auto_auth.as_ref().is_some_and(|auth| auth.wrap_ttl.is_some());
+    if config.ready_file.is_some() && (config.exits_after_auth || is_wrapped) {
+        return Err(Error::invalid(
+            "--ready-file does not work with exit_after_auth or a method's wrap_ttl",
+        ));
+    }
+    Ok(())
+}
+
 /// Returns only with an error. `login` is that of an agent that has one.
 pub(crate) async fn keep_written(
     mut config: Arc<Config>,

@@ -95,7 +95,7 @@ impl ServiceWriter {
         let shared = Arc::clone(&results);
         task.spawn(async move {
             let mut pace = tokio::time::interval(Duration::from_millis(100));
-            for number in 0_u64.. {
+            for number in 0..u64::MAX {
                 pace.tick().await;
                 let (path, body) = (
                     format!("secret/data/written/{number}"),
@@ -215,9 +215,15 @@ async fn pod_that_the_cluster_needs_keeps_voting() {
     // Without replicas it keeps its members, and without volumes it does not come back empty.
     bed.run("kubectl scale statefulset holdfast --replicas 0").await;
     await_pods(&bed, "").await;
+    bed.run("kubectl scale statefulset holdfast --replicas 1").await;
+    await_log(&bed, 0, "it has no quorum, and reaches 1 of 4 voters").await;
     bed.run("kubectl scale statefulset holdfast --replicas 4").await;
     await_pods(&bed, "1111").await;
     assert_written(&admin, written).await;
+    // A sealed cluster needs none of its pods, and stays sealed.
+    admin.post("sys/seal", json!({})).await.expect(204);
+    bed.run("timeout 40 kubectl delete pod --all").await;
+    await_log(&bed, 0, "it is sealed; key holders run").await;
     bed.run("kubectl scale statefulset holdfast --replicas 0; kubectl delete pvc --all").await;
     bed.run("kubectl scale statefulset holdfast --replicas 4").await;
     for pod in 0..4 {
@@ -263,6 +269,9 @@ async fn job_and_deployment_get_their_secrets() {
     // A change of the pod makes the kubelet update its ConfigMap now.
     bed.run("kubectl annotate pod holdfast-0 changed=true").await;
     await_log(&bed, 0, "changed values below `cluster` do not apply").await;
+
+    admin.write("sys/rotate/ca", json!({ "step": "prepare" })).await;
+    bed.until(&format!("{SAVE_CA} | grep -c BEGIN"), "2").await;
 
     // Neither an application nor the nodes' ordinary token gets an invitation.
     for token in ["-n default app --audience holdfast-node", "holdfast"] {

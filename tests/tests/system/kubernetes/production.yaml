@@ -11,8 +11,12 @@ cluster:
       path "auth/kubernetes/role/app" {
         bound_service_account_names      = ["app"]
         bound_service_account_namespaces = ["default"]
+        audience                         = "holdfast"
         token_policies                   = ["app"]
+        token_ttl                        = "1h"
       }
+auth:
+  audience: holdfast
 server:
   antiAffinity: preferred
   drainSeconds: 3

@@ -66,7 +66,7 @@ impl PodFolder {
 
     /// Replaces advice that is meant for a machine with a folder.
     pub(in crate::server) fn reword(waits_for: String) -> String {
-        if waits_for.starts_with("its login") {
+        if waits_for.starts_with("its login") && !waits_for.contains(" 503") {
             return format!(
                 "{waits_for}. If it has no role for pods, see \"A cluster that you initialized\" in docs/guides/kubernetes.md"
             );

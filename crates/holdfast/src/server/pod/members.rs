@@ -10,8 +10,8 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Time without a leader after which a pod says how to replace its volume.
-const ALONE_TIME: Duration = Duration::from_secs(30);
+/// A pod gives advice that has applied at both ends of this interval.
+const ADVICE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for which a node must count as removed. It does at its start if it did before, until a peer accepts it.
 const REMOVED_TIME: Duration = Duration::from_secs(3);
 
@@ -30,8 +30,8 @@ fn next_step(own: u64, members: &[HaMember], surplus: &[u64]) -> NextStep {
     let staying = || members.iter().filter(|one| one.voter && !surplus.contains(&one.node_id));
     let has_leader = members.iter().any(|one| one.active_node && answers(one));
     if !surplus.contains(&own) {
-        // Waiting helps neither a cluster that is down, nor one that can never spare a node.
-        if !has_leader || staying().count() < 3 {
+        // Waiting helps neither a cluster that is down or sealed, nor one that can never spare a node.
+        if !health.without(&[]).can_stop || staying().count() < 3 {
             return NextStep::Stop;
         }
         let reason = health.without(&[&[own], surplus].concat()).reason;
@@ -113,28 +113,53 @@ impl NodePod {
         }
     }
 
-    /// Returns when the cluster has removed this node. Says what to do if the node has no part in it for another reason.
-    pub(super) async fn until_removed(&self, node: &RunningNode) {
-        let (mut accepted, mut led) = (Instant::now(), Instant::now());
+    /// Returns when the cluster has removed this node.
+    pub(super) async fn until_removed(node: &RunningNode) {
+        let mut accepted = Instant::now();
         while accepted.elapsed() < REMOVED_TIME || !node.is_removed() {
             sleep(ROUND).await;
             if !node.is_removed() {
                 accepted = Instant::now();
             }
-            if node.has_leader() {
-                led = Instant::now();
-            } else if led.elapsed() >= ALONE_TIME {
-                led = Instant::now();
-                let pod = self.name_and_domain().0;
-                // Without a quorum, this volume may be needed for a recovery.
-                if matches!(self.release.has_ready_majority().await, Ok(true)) {
-                    tracing::warn!(
-                        command = format!("kubectl delete pvc/data-{pod} pod/{pod}"),
-                        "the cluster serves without this node; unless UDP between the pods is blocked, its volume is outdated or of another cluster, so replace it"
-                    );
-                }
-            }
         }
+    }
+
+    /// Logs what to do while a member does not serve. The log is all that a pod which is not ready shows.
+    pub(super) async fn advise(&self, node: &RunningNode) -> Infallible {
+        let (mut before, mut last) = (String::new(), LastReport::default());
+        loop {
+            sleep(ADVICE_INTERVAL).await;
+            let advice = self.advice(node).await.unwrap_or_default();
+            if advice == before && last.is_new(&advice) {
+                tracing::warn!(advice, "this node does not serve");
+            }
+            before = advice;
+        }
+    }
+
+    async fn advice(&self, node: &RunningNode) -> Option<String> {
+        let (members, pod) = (node.members(), self.name_and_domain().0);
+        if matches!(self.dir.is_forming(), Ok(true)) || !node.is_initialized() {
+            return None;
+        }
+        let voters = || members.iter().filter(|one| one.voter);
+        let (all, running) = (voters().count(), voters().filter(|one| answers(one)).count());
+        if node.has_leader() && running * 2 > all {
+            let is_sealed =
+                members.iter().any(|one| one.node_id == node.id() && one.sealed == Some(true));
+            return is_sealed
+                .then(|| "it is sealed; key holders run `holdfast operator unseal`".to_owned());
+        }
+        // Without a quorum, this volume may be needed for a recovery.
+        Some(if matches!(self.release.has_ready_majority().await, Ok(true)) {
+            format!(
+                "the cluster serves without it. Unless UDP between the pods is blocked, its volume is outdated or of another cluster: `kubectl delete pvc/data-{pod} pod/{pod}`"
+            )
+        } else {
+            format!(
+                "it has no quorum, and reaches {running} of {all} voters. Start their pods, also those beyond `replicas`. If most volumes are lost, use `holdfast operator recover`"
+            )
+        })
     }
 }
 
@@ -143,15 +168,15 @@ mod tests {
     use super::*;
     use holdfast_wire::MemberView;
 
-    /// One voter for each letter: `L` leads, `u` is unsealed, `s` is sealed, and `-` is down. Node IDs start at 0.
+    /// One voter for each letter: `L` leads, `l` does so sealed, `u` is unsealed, `s` is sealed, and `-` is down. Node IDs start at 0.
     fn step(own: u64, states: &str, replicas: u64) -> NextStep {
         let all = || (0..).zip(states.chars());
         let heard = || all().filter(|(_, state)| *state != '-').map(|(id, _)| (id, 0)).collect();
         let member = |(node_id, state)| HaMember {
             node_id,
             voter: true,
-            active_node: state == 'L',
-            sealed: Some(state == 's'),
+            active_node: "Ll".contains(state),
+            sealed: Some("sl".contains(state)),
             last_contact_ms: (state != '-').then_some(0),
             view: Some(MemberView {
                 peer_contact_ms: heard(),
@@ -171,6 +196,7 @@ mod tests {
             (2, "-Lu", 3, true),
             (0, "Lss", 3, true),
             (2, "--u", 3, false),
+            (2, "lss", 3, false),
             (1, "Lu", 2, false),
             (4, "-Luuu", 5, false),
             // The others are about to leave.

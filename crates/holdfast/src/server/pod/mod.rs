@@ -65,14 +65,16 @@ impl ChartValues {
 /// This pod of a StatefulSet.
 pub(super) struct NodePod {
     release: HelmRelease,
-    statefulset: String,
+    pub(super) statefulset: String,
     address: NodeAddress,
     dir: NodeDir,
 }
 
 impl NodePod {
     pub(super) fn of(args: &ServerArgs) -> anyhow::Result<Option<Self>> {
-        let Some(name) = &args.statefulset else {
+        // Other commands in the pod inherit the variable, such as the node of a restore drill.
+        let variable = || args.token_file.as_ref().and(std::env::var("HOLDFAST_STATEFULSET").ok());
+        let Some(name) = &args.statefulset.clone().or_else(variable) else {
             return Ok(None);
         };
         let api = ApiServer::own(Path::new(SERVICE_ACCOUNT)).context("--statefulset")?;
@@ -96,7 +98,8 @@ impl NodePod {
         let is_stopped = tokio::select! {
             () = stopped => true,
             () = self.follow_values(folder, || node.is_initialized()) => false,
-            () = self.until_removed(node) => return Ended::Removed,
+            () = Self::until_removed(node) => return Ended::Removed,
+            never = self.advise(node) => match never {},
             never = self.remove_surplus(node) => match never {},
             never = self.publish(node) => match never {},
         };
