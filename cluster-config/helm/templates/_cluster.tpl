@@ -155,6 +155,15 @@ backup.hcl: |
 {{- end }}
 {{- $holders := list ($cluster.holders | default dict) (int $cluster.threshold) | toJson | sha256sum }}
 {{- $rest := list ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) (empty $cluster.adminServiceAccount) | toJson | sha256sum }}
+{{- /* An upgrade must not seem to remove a holder or a role. The lookup changes no output. */}}
+{{- $state := print .Values.name "-state" }}
+{{- $applied := (lookup "v1" "Secret" .Release.Namespace $state).data | default dict }}
+{{- $wanted := dict "holders-checksum" $holders "setup-checksum" $rest }}
+{{- range $key, $sum := $wanted }}
+{{- if and (eq $start "form") (not (has (get $applied $key | b64dec) (list "" $sum))) }}
+{{- fail (printf "the values below `cluster` have changed, but apply only to a new cluster. Make the same change with a rekey, `holdfast apply`, or for adminServiceAccount in the role %s-admin. Then confirm it: kubectl -n %s patch secret %s -p '%s'" $.Values.name $.Release.Namespace $state (dict "stringData" $wanted | toJson)) }}
+{{- end }}
+{{- end }}
 {{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "replicas" (int .Values.server.replicas)
   "holdersChecksum" $holders "setupChecksum" $rest
   "apiCa" .Values.ca.certificate "caConfigMaps" $configMaps | toPrettyJson }}

@@ -231,6 +231,22 @@ async fn pod_that_the_cluster_needs_keeps_voting() {
     }
 }
 
+async fn changes_need_a_confirmation(bed: &PodBed, flags: &str) {
+    let upgrade = async |change: &str| {
+        bed.attempt(&format!("{HELM} {PRODUCTION} {flags} --set {change}")).await
+    };
+    assert!(
+        upgrade("cluster.adminServiceAccount=false")
+            .await
+            .unwrap_err()
+            .contains("only to a new cluster")
+    );
+    let refusal = upgrade("cluster.threshold=3").await.unwrap_err();
+    let (_, confirmation) = refusal.split_once("Then confirm it: ").expect(&refusal);
+    bed.run(confirmation.lines().next().unwrap()).await;
+    upgrade("cluster.threshold=3").await.unwrap();
+}
+
 #[tokio::test]
 async fn job_and_deployment_get_their_secrets() {
     let Some(bed) = prepared(&[]).await else { return };
@@ -265,12 +281,12 @@ async fn job_and_deployment_get_their_secrets() {
     admin.put_secret("app/db", json!({ "password": "the second" })).await;
     bed.until(size, "23 /vault/secrets/db.env").await;
 
-    helm(&bed, &format!("{flags} --set cluster.threshold=3")).await;
-    // A change of the pod makes the kubelet update its ConfigMap now.
-    bed.run("kubectl annotate pod holdfast-0 changed=true").await;
-    await_log(&bed, 0, "changed values below `cluster` do not apply").await;
-
+    changes_need_a_confirmation(&bed, flags).await;
+    // As after a change by a tool that cannot refuse it.
+    bed.run(r#"kubectl patch secret holdfast-state -p '{"stringData": {"setup-checksum": "0"}}'"#)
+        .await;
     admin.write("sys/rotate/ca", json!({ "step": "prepare" })).await;
+    await_log(&bed, 0, "changed values below `cluster` do not apply").await;
     bed.until(&format!("{SAVE_CA} | grep -c BEGIN"), "2").await;
 
     // Neither an application nor the nodes' ordinary token gets an invitation.
