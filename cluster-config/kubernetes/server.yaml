@@ -41,12 +41,38 @@ data:
       "apiCa": "",
       "bootstrap": "\n[bootstrap]\nname = \"holdfast\"\npublic_key = \"\"\nexpires = \"2200-01-01T00:00:00Z\"\nrestore = true\nca_file = \"ca.pem\"\n[[bootstrap.node]]\naddress = \"holdfast-0.holdfast-nodes.holdfast.svc\"\n[[bootstrap.node]]\naddress = \"holdfast-1.holdfast-nodes.holdfast.svc\"\n[[bootstrap.node]]\naddress = \"holdfast-2.holdfast-nodes.holdfast.svc\"\n[bootstrap.join]\nmethod = \"kubernetes\"\nmount_path = \"auth/kubernetes\"\nconfig = { role = \"holdfast-node\", token_path = \"/etc/holdfast/join/token\" }\n",
       "caConfigMaps": [],
-      "holdersChecksum": "f6fa7209ef1bbf881559d671e05b4f0ffedefeedc078f19665df12ae017e659e",
+      "checksums": {
+        "holders": "",
+        "setup": ""
+      },
       "replicas": 3,
       "setup": {},
-      "setupChecksum": "39911d5bb683c169045a2b8b18e0c21c885c779a8d638b6b31689b6cf65f2f35",
       "start": "manual"
     }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: holdfast-initial-holders
+  namespace: "holdfast"
+  annotations:
+    kubernetes.io/description: "The values below `cluster` apply only to a new cluster. Change its holders with a rekey, unless you have deleted that cluster. Then confirm it: kubectl -n holdfast delete configmap holdfast-initial-holders"
+    # It remains with the claims, on which a later release would run the same cluster.
+    helm.sh/resource-policy: keep
+data:
+  checksum: ""
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: holdfast-initial-setup
+  namespace: "holdfast"
+  annotations:
+    kubernetes.io/description: "The values below `cluster` apply only to a new cluster. Change its setup with `holdfast apply`, or for adminServiceAccount in the role holdfast-admin, unless you have deleted that cluster. Then confirm it: kubectl -n holdfast delete configmap holdfast-initial-setup"
+    # It remains with the claims, on which a later release would run the same cluster.
+    helm.sh/resource-policy: keep
+data:
+  checksum: ""
 ---
 # The auth method `kubernetes` validates tokens with the TokenReview API.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -75,6 +101,10 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [holdfast-state]
+    verbs: [get, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [holdfast-initial-holders, holdfast-initial-setup]
     verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -137,6 +137,53 @@ backup.hcl: |
 {{- end }}
 {{- end }}
 
+{{/* Of the values that apply only to a new cluster, as JSON. They are empty for a cluster that an operator initializes. */}}
+{{- define "holdfast.initialChecksums" -}}
+{{- $sums := dict "holders" "" "setup" "" }}
+{{- with .Values.cluster | default dict }}{{ if .holders }}
+{{- $backup := .backup | default dict }}
+{{- $_ := set $sums "holders" (list .holders (int .threshold) .displayName | toJson | sha256sum) }}
+{{- $_ := set $sums "setup" (list .setup .adminServiceAccount $backup.url $backup.endpoint $backup.region | toJson | sha256sum) }}
+{{- end }}{{ end }}
+{{- toJson $sums }}
+{{- end }}
+
+{{/*
+An upgrade must not seem to remove a holder or a role. The leader makes these ConfigMaps immutable, so Kubernetes refuses a change
+from any tool. The lookups change no output. They let Helm refuse it earlier, and say what to do.
+*/}}
+{{- define "holdfast.initialConfigMaps" -}}
+{{- $name := .Values.name }}
+{{- $namespace := .Release.Namespace }}
+{{- $isOlderChart := and (lookup "apps/v1" "StatefulSet" $namespace $name) (not (lookup "v1" "ConfigMap" $namespace (print $name "-release"))) }}
+{{- if and $isOlderChart (eq (include "holdfast.start" .) "form") }}
+{{- fail "the values below `cluster` apply only to a new cluster. Upgrade this release without cluster.holders" }}
+{{- end }}
+{{- $ways := dict "holders" "a rekey" "setup" (printf "`holdfast apply`, or for adminServiceAccount in the role %s-admin" $name) }}
+{{- range $part, $sum := include "holdfast.initialChecksums" . | fromJson }}
+{{- $object := printf "%s-initial-%s" $name $part }}
+{{- $advice := printf "The values below `cluster` apply only to a new cluster. Change its %s with %s, unless you have deleted that cluster. Then confirm it: kubectl -n %s delete configmap %s" $part (get $ways $part) $namespace $object }}
+{{- $applied := lookup "v1" "ConfigMap" $namespace $object }}
+{{- if and $applied.immutable (ne (dig "data" "checksum" "" $applied) $sum) }}
+{{- fail $advice }}
+{{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $object }}
+  namespace: {{ quote $namespace }}
+  annotations:
+    kubernetes.io/description: {{ quote $advice }}
+    {{- if eq (dig "retention" "whenDeleted" "Retain" $.Values.server.storage) "Retain" }}
+    # It remains with the claims, on which a later release would run the same cluster.
+    helm.sh/resource-policy: keep
+    {{- end }}
+data:
+  checksum: {{ quote $sum }}
+{{- end }}
+{{- end }}
+
 {{/* What the nodes read, as JSON. It is not part of their pod template, so a change restarts none. */}}
 {{- define "holdfast.releaseValues" -}}
 {{- $cluster := .Values.cluster | default dict }}
@@ -153,18 +200,7 @@ backup.hcl: |
 {{- $configMaps = append $configMaps (list . $.Values.ca.configMap) }}
 {{- end }}
 {{- end }}
-{{- $holders := list ($cluster.holders | default dict) (int $cluster.threshold) | toJson | sha256sum }}
-{{- $rest := list ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) (empty $cluster.adminServiceAccount) | toJson | sha256sum }}
-{{- /* An upgrade must not seem to remove a holder or a role. The lookup changes no output. */}}
-{{- $state := print .Values.name "-state" }}
-{{- $applied := (lookup "v1" "Secret" .Release.Namespace $state).data | default dict }}
-{{- $wanted := dict "holders-checksum" $holders "setup-checksum" $rest }}
-{{- range $key, $sum := $wanted }}
-{{- if and (eq $start "form") (not (has (get $applied $key | b64dec) (list "" $sum))) }}
-{{- fail (printf "the values below `cluster` have changed, but apply only to a new cluster. Make the same change with a rekey, `holdfast apply`, or for adminServiceAccount in the role %s-admin. Then confirm it: kubectl -n %s patch secret %s -p '%s'" $.Values.name $.Release.Namespace $state (dict "stringData" $wanted | toJson)) }}
-{{- end }}
-{{- end }}
 {{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "replicas" (int .Values.server.replicas)
-  "holdersChecksum" $holders "setupChecksum" $rest
+  "checksums" (include "holdfast.initialChecksums" . | fromJson)
   "apiCa" .Values.ca.certificate "caConfigMaps" $configMaps | toPrettyJson }}
 {{- end }}

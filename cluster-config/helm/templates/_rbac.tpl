@@ -156,6 +156,10 @@ subjects:
   resources: [secrets]
   resourceNames: [{{ . }}-state]
   verbs: [get, patch]
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [{{ . }}-initial-holders, {{ . }}-initial-setup]
+  verbs: [get, patch]
 {{- end }}
 
 {{/* Takes the name of the ConfigMap. */}}

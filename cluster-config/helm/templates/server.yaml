@@ -52,6 +52,7 @@ metadata:
 data:
   values.json: |
     {{- include "holdfast.releaseValues" . | nindent 4 }}
+{{- include "holdfast.initialConfigMaps" . }}
 {{- if .Values.rbac.tokenReview }}
 ---
 # The auth method `kubernetes` validates tokens with the TokenReview API.

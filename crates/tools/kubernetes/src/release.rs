@@ -12,8 +12,6 @@ use zeroize::Zeroizing;
 const KEY: &str = "bootstrap.key";
 const CA: &str = "ca.pem";
 const FORMED: &str = "formed";
-const HOLDERS: &str = "holders-checksum";
-const SETUP: &str = "setup-checksum";
 
 /// The content of the Secret. A text that it lacks is empty. There is no `Debug`, because of the key.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -22,10 +20,6 @@ pub struct ReleaseState {
     /// The CA certificates with which an empty pod verifies the cluster before it logs in.
     pub ca_pem: String,
     pub has_formed: bool,
-    /// Of the values with which the cluster was initialized.
-    pub holders_checksum: String,
-    /// Of those with which its setup has ended.
-    pub setup_checksum: String,
 }
 
 impl ReleaseState {
@@ -38,8 +32,6 @@ impl ReleaseState {
             bootstrap_key: Zeroizing::new(text(KEY)?),
             ca_pem: text(CA)?,
             has_formed: !text(FORMED)?.is_empty(),
-            holders_checksum: text(HOLDERS)?,
-            setup_checksum: text(SETUP)?,
         })
     }
 
@@ -49,7 +41,6 @@ impl ReleaseState {
         json!({
             KEY: value(&self.bootstrap_key), CA: value(&self.ca_pem),
             FORMED: value(if self.has_formed { "true" } else { "" }),
-            HOLDERS: value(&self.holders_checksum), SETUP: value(&self.setup_checksum),
         })
     }
 }
@@ -59,6 +50,8 @@ pub struct HelmRelease {
     api: ApiServer,
     statefulset: String,
     secret: String,
+    /// The start of the paths of the ConfigMaps `NAME-initial-PART`.
+    initial: String,
 }
 
 fn missing(path: &str) -> ApiError {
@@ -73,6 +66,7 @@ impl HelmRelease {
             api,
             statefulset: format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"),
             secret: format!("/api/v1/namespaces/{namespace}/secrets/{name}-state"),
+            initial: format!("/api/v1/namespaces/{namespace}/configmaps/{name}-initial-"),
         })
     }
 
@@ -108,6 +102,22 @@ impl HelmRelease {
             self.api.merge(&self.secret, &patch).await?;
         }
         Ok(state)
+    }
+
+    /// Makes Kubernetes refuse changes of the values that apply only once. `applied` replaces the checksum that the chart has written.
+    pub async fn freeze(&self, part: &str, applied: Option<&str>) -> Result<(), ApiError> {
+        let path = format!("{}{part}", self.initial);
+        let is_frozen = match (self.api.get(&path).await?, applied) {
+            (Some(known), _) => known["immutable"] == true,
+            (None, Some(_)) => return Err(missing(&path)),
+            // An operator has deleted it to allow the next upgrade.
+            (None, None) => return Ok(()),
+        };
+        if !is_frozen {
+            let data = applied.map_or_else(|| json!({}), |sum| json!({ "checksum": sum }));
+            self.api.merge(&path, &json!({ "immutable": true, "data": data })).await?;
+        }
+        Ok(())
     }
 
     /// Stores CA certificates in a ConfigMap of the release.

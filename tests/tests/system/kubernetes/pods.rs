@@ -82,57 +82,53 @@ async fn assert_members(admin: &Http, count: usize) {
     }
 }
 
-/// Writes numbered secrets through the Service.
+/// 32 clients that write numbered secrets through the Service, half of them in a child namespace.
 struct ServiceWriter {
-    task: JoinSet<()>,
-    results: Arc<Mutex<Vec<Result<(), String>>>>,
+    tasks: JoinSet<()>,
+    results: Arc<Mutex<Vec<Result<String, String>>>>,
 }
 
 impl ServiceWriter {
-    fn start(http: &Http) -> Self {
-        let (mut task, results, http) =
-            (JoinSet::new(), Arc::<Mutex<Vec<_>>>::default(), http.clone());
-        let shared = Arc::clone(&results);
-        task.spawn(async move {
-            let mut pace = tokio::time::interval(Duration::from_millis(100));
-            for number in 0..u64::MAX {
-                pace.tick().await;
-                let (path, body) = (
-                    format!("secret/data/written/{number}"),
-                    json!({ "data": { "number": number } }),
-                );
-                let result = match http.try_send("POST", &path, Some(body)).await {
-                    Ok(answer) if answer.status == 200 => Ok(()),
-                    Ok(answer) => Err(format!("write {number}: {} {}", answer.status, answer.text)),
-                    Err(error) => Err(format!("write {number}: {error:?}")),
-                };
-                shared.lock().unwrap().push(result.inspect_err(|error| eprintln!("{error}")));
-            }
-        });
-        Self { task, results }
+    async fn start(http: &Http) -> Self {
+        http.write("sys/namespaces/team", json!({})).await;
+        http.write("team/sys/mounts/secret", json!({ "type": "kv-v2" })).await;
+        let (mut tasks, results) = (JoinSet::new(), Arc::<Mutex<Vec<_>>>::default());
+        for (client, namespace) in (0..32).zip(["", "team/"].into_iter().cycle()) {
+            let (http, results) = (http.clone(), Arc::clone(&results));
+            tasks.spawn(async move {
+                // Their writes coincide at some times, and leave no gap at others.
+                let mut pace = tokio::time::interval(Duration::from_millis(2000 + 50 * client));
+                for number in 0..u64::MAX {
+                    pace.tick().await;
+                    let path = format!("{namespace}secret/data/written/{client}/{number}");
+                    let body = json!({ "data": { "path": path } });
+                    let result = match http.try_send("POST", &path, Some(body)).await {
+                        Ok(answer) if answer.status == 200 => Ok(path),
+                        Ok(answer) => Err(format!("{path}: {} {}", answer.status, answer.text)),
+                        Err(error) => Err(format!("{path}: {error:?}")),
+                    };
+                    results.lock().unwrap().push(result.inspect_err(|error| eprintln!("{error}")));
+                }
+            });
+        }
+        Self { tasks, results }
     }
 
-    /// No write has failed. Returns their number.
-    async fn finish(mut self) -> usize {
-        self.task.shutdown().await;
+    /// No write has failed. Returns their paths.
+    async fn finish(mut self) -> Vec<String> {
+        self.tasks.shutdown().await;
         let results = std::mem::take(&mut *self.results.lock().unwrap());
         let failed: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
-        assert!(
-            failed.is_empty() && results.len() > 20,
-            "of {} writes: {failed:#?}",
-            results.len()
-        );
-        eprintln!("{} writes", results.len());
-        results.len()
+        let count = results.len();
+        assert!(failed.is_empty() && count > 64, "of {count} writes: {failed:#?}");
+        eprintln!("{count} writes");
+        results.into_iter().flatten().collect()
     }
 }
 
-async fn assert_written(http: &Http, count: usize) {
-    for number in 0..count {
-        assert_eq!(
-            http.data(&format!("secret/data/written/{number}")).await["data"]["number"],
-            number
-        );
+async fn assert_written(http: &Http, paths: Vec<String>) {
+    for path in paths {
+        assert_eq!(http.data(&path).await["data"]["path"], path);
     }
 }
 
@@ -148,7 +144,7 @@ async fn release_upgrades_scales_and_heals_without_a_failed_write() {
     helm(&bed, "--wait").await;
     let admin = administrator(&bed).await;
     assert_members(&admin, 3).await;
-    let writer = ServiceWriter::start(&admin);
+    let writer = ServiceWriter::start(&admin).await;
     bed.until(
         "kubectl get secret holdfast-state -o jsonpath={.data} | grep -v bootstrap.key",
         "formed",
@@ -161,6 +157,15 @@ async fn release_upgrades_scales_and_heals_without_a_failed_write() {
     assert!(first.split(' ').all(|id| !updated.contains(id)));
     assert_members(&admin, 3).await;
 
+    // From here on, pods join a cluster whose holders are not those of the values.
+    bed.run(&format!(
+        "rekey() {{ {} operator rekey --yes \"$@\"; }}
+        rekey --key a --replace c --holder $(holdfast ceremony enroll --name d --out d); rekey --key b
+        for key in a b d; do rekey --verify --key $key; done
+        rekey --status --json | grep '\"started\": *false'",
+        at(0)
+    ))
+    .await;
     helm(&bed, &format!("{changed} --set server.replicas=5")).await;
     assert_members(&admin, 5).await;
     admin.write("sys/step-down", json!({ "node_id": 5 })).await;
@@ -200,7 +205,7 @@ async fn pod_that_the_cluster_needs_keeps_voting() {
     )
     .await;
 
-    let writer = ServiceWriter::start(&admin);
+    let writer = ServiceWriter::start(&admin).await;
     bed.run("kubectl delete pod holdfast-0; kubectl delete pod holdfast-2 --wait=false").await;
     await_log(&bed, 2, "not stopping until the cluster can spare this node").await;
     admin.put_secret("app/db", json!({ "password": "meanwhile" })).await;
@@ -231,20 +236,38 @@ async fn pod_that_the_cluster_needs_keeps_voting() {
     }
 }
 
+/// Through Helm, and through tools that only render the chart.
 async fn changes_need_a_confirmation(bed: &PodBed, flags: &str) {
     let upgrade = async |change: &str| {
         bed.attempt(&format!("{HELM} {PRODUCTION} {flags} --set {change}")).await
     };
-    assert!(
-        upgrade("cluster.adminServiceAccount=false")
-            .await
-            .unwrap_err()
-            .contains("only to a new cluster")
-    );
+    let sync = async |change: &str| {
+        bed.attempt(&format!(
+            "helm template holdfast $REPOSITORY/cluster-config/helm {PRODUCTION} {flags} --set {change} -s templates/server.yaml \
+            | kubectl apply --server-side --force-conflicts --dry-run=server -f -"
+        ))
+        .await
+    };
+    let frozen =
+        "kubectl get configmap holdfast-initial-{holders,setup} -o 'jsonpath={..immutable}'";
+    bed.until(frozen, "true true").await;
+    sync("server.replicas=3").await.unwrap();
+    for (change, part) in [
+        ("cluster.adminServiceAccount=false", "setup"),
+        ("'cluster.setup.app\\.hcl='", "setup"),
+        ("cluster.holders.c=age1other", "holders"),
+    ] {
+        assert!(upgrade(change).await.unwrap_err().contains(&format!("Change its {part} with")));
+        let refusal = sync(change).await.unwrap_err();
+        assert!(refusal.contains(&format!("-initial-{part}\" is invalid")), "{refusal}");
+    }
     let refusal = upgrade("cluster.threshold=3").await.unwrap_err();
     let (_, confirmation) = refusal.split_once("Then confirm it: ").expect(&refusal);
     bed.run(confirmation.lines().next().unwrap()).await;
     upgrade("cluster.threshold=3").await.unwrap();
+    bed.until(frozen, "true true").await;
+    sync("cluster.threshold=3").await.unwrap();
+    sync("cluster.threshold=2").await.unwrap_err();
 }
 
 #[tokio::test]
@@ -282,11 +305,7 @@ async fn job_and_deployment_get_their_secrets() {
     bed.until(size, "23 /vault/secrets/db.env").await;
 
     changes_need_a_confirmation(&bed, flags).await;
-    // As after a change by a tool that cannot refuse it.
-    bed.run(r#"kubectl patch secret holdfast-state -p '{"stringData": {"setup-checksum": "0"}}'"#)
-        .await;
     admin.write("sys/rotate/ca", json!({ "step": "prepare" })).await;
-    await_log(&bed, 0, "changed values below `cluster` do not apply").await;
     bed.until(&format!("{SAVE_CA} | grep -c BEGIN"), "2").await;
 
     // Neither an application nor the nodes' ordinary token gets an invitation.
@@ -340,8 +359,10 @@ async fn release_of_the_last_chart_upgrades_in_place() {
     await_pods(&bed, "111").await;
     let admin = bed.service(&bed.run("cat ca.pem").await).await.with_token(&root);
     bed.until(&format!("{} read --field failure_tolerance sys/ha-status", at(0)), "1").await;
-    let writer = ServiceWriter::start(&admin);
+    let writer = ServiceWriter::start(&admin).await;
 
+    let refusal = bed.attempt(&format!("{HELM} {PRODUCTION}")).await.unwrap_err();
+    assert!(refusal.contains("without cluster.holders"), "{refusal}");
     // With reused values, the strategy stays OnDelete, and the old image starts under the new chart.
     bed.run(&format!("{HELM} --reuse-values; kubectl delete pod holdfast-0")).await;
     await_pods(&bed, "111").await;
@@ -399,7 +420,7 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
     approve(&bed, 0).await;
     await_pods(&bed, "111").await;
     let admin = administrator(&bed).await;
-    let writer = ServiceWriter::start(&admin);
+    let writer = ServiceWriter::start(&admin).await;
 
     helm(&bed, &format!("{flags} --set server.podLabels.revision=b")).await;
     for (pod, states) in [(2, "110"), (1, "101"), (0, "011")] {
@@ -428,6 +449,9 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
     bed.run(&saved).await;
 
     bed.run("helm uninstall holdfast --wait; timeout 40 kubectl delete pvc --all").await;
+    let other =
+        bed.attempt(&format!("{HELM} {PRODUCTION} {flags} --set cluster.threshold=3")).await;
+    assert!(other.unwrap_err().contains("Change its holders with a rekey"));
     helm(&bed, &flags).await;
     await_log(&bed, 0, "a restore with cluster.restore=true").await;
     helm(&bed, &format!("{flags} --set cluster.restore=true")).await;

@@ -64,7 +64,12 @@ impl NodePod {
         let (since, mut last) = (Instant::now(), LastReport::default());
         loop {
             let replicas = match self.release.replicas().await {
-                Ok(0) => return Ended::Asked,
+                Ok(0) => {
+                    tracing::info!(
+                        "stopping at once: the StatefulSet has no replicas, is deleted, or this pod may not read it"
+                    );
+                    return Ended::Asked;
+                }
                 // If it was scaled away, the leader removes it later.
                 replicas => replicas.unwrap_or(u64::MAX),
             };

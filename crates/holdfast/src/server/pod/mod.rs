@@ -2,7 +2,7 @@
 //!
 //! - `folder`: an empty pod gets a bootstrap folder, with which it forms the cluster or joins it by login.
 //! - `members`: the members follow `replicas`, and a pod stops only when the cluster can spare it.
-//! - `publish`: the leader publishes the CA, and that the cluster exists.
+//! - `publish`: the leader publishes the CA, that the cluster exists, and the values that formed it.
 //!
 //! Invariant: a member starts and serves without the Kubernetes API server.
 
@@ -36,13 +36,19 @@ struct ChartValues {
     setup: BTreeMap<String, String>,
     /// The number of nodes in that file.
     replicas: u64,
-    holders_checksum: String,
-    setup_checksum: String,
+    checksums: InitialChecksums,
     start: ClusterStart,
     /// Who has issued the certificate of the API, if not the cluster.
     api_ca: String,
     /// The namespaces and names of the ConfigMaps that get the CA.
     ca_config_maps: Vec<(String, String)>,
+}
+
+/// Of the values that apply only to a new cluster.
+#[derive(PartialEq, Deserialize)]
+struct InitialChecksums {
+    holders: String,
+    setup: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]

@@ -1,6 +1,7 @@
-//! The leader publishes the cluster CA, and records that the cluster exists.
+//! The leader publishes the cluster CA, and records that the cluster exists and which values formed it.
 
-use super::{ChartValues, LastReport, NodePod, ROUND};
+use super::{ChartValues, InitialChecksums, LastReport, NodePod, ROUND};
+use holdfast_kubernetes::ReleaseState;
 use holdfast_node::RunningNode;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -13,8 +14,7 @@ struct PublishedFacts {
     ca_pem: String,
     is_initialized: bool,
     is_forming: bool,
-    holders: String,
-    setup: String,
+    checksums: InitialChecksums,
 }
 
 impl NodePod {
@@ -39,8 +39,7 @@ impl NodePod {
     ) -> anyhow::Result<()> {
         let values = ChartValues::read()?;
         let facts = PublishedFacts {
-            holders: values.holders_checksum,
-            setup: values.setup_checksum,
+            checksums: values.checksums,
             ca_pem: holdfast_text::read(&self.dir.file("ca.pem"))?.to_string(),
             is_initialized: node.is_initialized(),
             is_forming: self.dir.is_forming()?,
@@ -48,30 +47,29 @@ impl NodePod {
         if published.as_ref().is_some_and(|(known, at)| *known == facts && at.elapsed() < REFRESH) {
             return Ok(());
         }
-        let state = self.release.update_state(|state| {
-            state.ca_pem.clone_from(&facts.ca_pem);
-            if facts.is_initialized && !state.has_formed {
-                (state.has_formed, state.holders_checksum) = (true, facts.holders.clone());
-            }
-            if facts.is_initialized && !facts.is_forming {
-                state.bootstrap_key.clear();
-                if state.setup_checksum.is_empty() {
-                    state.setup_checksum.clone_from(&facts.setup);
-                }
-            }
-        });
+        let state = self.release.update_state(|state| state.ca_pem.clone_from(&facts.ca_pem));
         let state = state.await?;
         for (namespace, name) in &values.ca_config_maps {
             self.release.publish_ca(namespace, name, &facts.ca_pem).await?;
         }
-        let is_changed =
-            [(state.holders_checksum, &facts.holders), (state.setup_checksum, &facts.setup)]
-                .iter()
-                .any(|(applied, wanted)| !applied.is_empty() && applied != *wanted);
-        if is_changed && published.as_ref().is_none_or(|(known, _)| *known != facts) {
-            tracing::warn!(
-                "changed values below `cluster` do not apply to this cluster, which exists; use a rekey for its holders, and `holdfast apply` for the rest"
-            );
+        if facts.is_initialized {
+            // The chart may already have newer values than this pod. Without a key, none have formed the cluster.
+            let applied = |own| match (state.bootstrap_key.is_empty(), state.has_formed) {
+                (false, _) => Some(own),
+                (true, false) => Some(""),
+                (true, true) => None,
+            };
+            self.release.freeze("holders", applied(&facts.checksums.holders)).await?;
+            if !facts.is_forming {
+                self.release.freeze("setup", applied(&facts.checksums.setup)).await?;
+            }
+            let record = |state: &mut ReleaseState| {
+                state.has_formed = true;
+                if !facts.is_forming {
+                    state.bootstrap_key.clear();
+                }
+            };
+            self.release.update_state(record).await?;
         }
         *published = Some((facts, Instant::now()));
         Ok(())
