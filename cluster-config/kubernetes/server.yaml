@@ -45,8 +45,10 @@ data:
         "holders": "",
         "setup": ""
       },
+      "holdersChecksum": "f6fa7209ef1bbf881559d671e05b4f0ffedefeedc078f19665df12ae017e659e",
       "replicas": 3,
       "setup": {},
+      "setupChecksum": "39911d5bb683c169045a2b8b18e0c21c885c779a8d638b6b31689b6cf65f2f35",
       "start": "manual"
     }
 ---
@@ -56,7 +58,10 @@ metadata:
   name: holdfast-initial-holders
   namespace: "holdfast"
   annotations:
-    kubernetes.io/description: "The values below `cluster` apply only to a new cluster. Change its holders with a rekey, unless you have deleted that cluster. Then confirm it: kubectl -n holdfast delete configmap holdfast-initial-holders"
+    kubernetes.io/description: |-
+      The values below `cluster` apply only to a new cluster.
+      Change the cluster's holders with a rekey. When it matches the values, confirm that:
+      echo '{"apiVersion":"v1","data":{"checksum":""},"immutable":true,"kind":"ConfigMap","metadata":{"annotations":{"meta.helm.sh/release-name":"holdfast","meta.helm.sh/release-namespace":"holdfast"},"labels":{"app.kubernetes.io/managed-by":"Helm"},"name":"holdfast-initial-holders","namespace":"holdfast"}}' | kubectl replace --force -f -
     # It remains with the claims, on which a later release would run the same cluster.
     helm.sh/resource-policy: keep
 data:
@@ -68,7 +73,10 @@ metadata:
   name: holdfast-initial-setup
   namespace: "holdfast"
   annotations:
-    kubernetes.io/description: "The values below `cluster` apply only to a new cluster. Change its setup with `holdfast apply`, or for adminServiceAccount in the role holdfast-admin, unless you have deleted that cluster. Then confirm it: kubectl -n holdfast delete configmap holdfast-initial-setup"
+    kubernetes.io/description: |-
+      The values below `cluster` apply only to a new cluster.
+      Change the cluster's setup with `holdfast apply`, or for adminServiceAccount in the role holdfast-admin. When it matches the values, confirm that:
+      echo '{"apiVersion":"v1","data":{"checksum":""},"immutable":true,"kind":"ConfigMap","metadata":{"annotations":{"meta.helm.sh/release-name":"holdfast","meta.helm.sh/release-namespace":"holdfast"},"labels":{"app.kubernetes.io/managed-by":"Helm"},"name":"holdfast-initial-setup","namespace":"holdfast"}}' | kubectl replace --force -f -
     # It remains with the claims, on which a later release would run the same cluster.
     helm.sh/resource-policy: keep
 data:

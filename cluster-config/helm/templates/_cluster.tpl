@@ -148,25 +148,49 @@ backup.hcl: |
 {{- toJson $sums }}
 {{- end }}
 
+{{/* The checksums that the chart of 8c66c876 keeps in the Secret NAME-state, as JSON. Its releases and its image need them. */}}
+{{- define "holdfast.secretChecksums" -}}
+{{- $cluster := .Values.cluster | default dict }}
+{{- $holders := list ($cluster.holders | default dict) (int $cluster.threshold) }}
+{{- $setup := list ($cluster.setup | default dict) (dig "backup" "url" "" $cluster) (empty $cluster.adminServiceAccount) }}
+{{- dict "holders" (toJson $holders | sha256sum) "setup" (toJson $setup | sha256sum) | toJson }}
+{{- end }}
+
+{{/* The command that confirms one checksum. Its ConfigMap is immutable from the start, so it admits no other. */}}
+{{- define "holdfast.confirmation" -}}
+{{- $owner := dict "meta.helm.sh/release-name" .release.Name "meta.helm.sh/release-namespace" .release.Namespace }}
+{{- $metadata := dict "name" .object "namespace" .release.Namespace "annotations" $owner "labels" (dict "app.kubernetes.io/managed-by" "Helm") }}
+{{- $confirmed := dict "apiVersion" "v1" "kind" "ConfigMap" "metadata" $metadata "immutable" true "data" (dict "checksum" .sum) -}}
+echo '{{ toJson $confirmed }}' | kubectl replace --force -f -
+{{- end }}
+
 {{/*
 An upgrade must not seem to remove a holder or a role. The leader makes these ConfigMaps immutable, so Kubernetes refuses a change
-from any tool. The lookups change no output. They let Helm refuse it earlier, and say what to do.
+from any tool. The lookups change no output. They let Helm say what to do, and refuse also while a ConfigMap is missing.
 */}}
 {{- define "holdfast.initialConfigMaps" -}}
 {{- $name := .Values.name }}
 {{- $namespace := .Release.Namespace }}
-{{- $isOlderChart := and (lookup "apps/v1" "StatefulSet" $namespace $name) (not (lookup "v1" "ConfigMap" $namespace (print $name "-release"))) }}
-{{- if and $isOlderChart (eq (include "holdfast.start" .) "form") }}
-{{- fail "the values below `cluster` apply only to a new cluster. Upgrade this release without cluster.holders" }}
-{{- end }}
+{{- $start := include "holdfast.start" . }}
+{{- $secret := lookup "v1" "Secret" $namespace (print $name "-state") }}
+{{- $state := $secret.data | default dict }}
+{{- $hasFormed := and $state.formed (not (get $state "bootstrap.key")) }}
+{{- $hasOlderClaim := and (eq $start "form") (not $secret) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name) | dig "metadata" "labels" "app.kubernetes.io/name" "") }}
 {{- $ways := dict "holders" "a rekey" "setup" (printf "`holdfast apply`, or for adminServiceAccount in the role %s-admin" $name) }}
+{{- $refusals := list }}
 {{- range $part, $sum := include "holdfast.initialChecksums" . | fromJson }}
 {{- $object := printf "%s-initial-%s" $name $part }}
-{{- $advice := printf "The values below `cluster` apply only to a new cluster. Change its %s with %s, unless you have deleted that cluster. Then confirm it: kubectl -n %s delete configmap %s" $part (get $ways $part) $namespace $object }}
+{{- $command := include "holdfast.confirmation" (dict "object" $object "sum" $sum "release" $.Release) }}
+{{- $advice := printf "Change the cluster's %s with %s. When it matches the values, confirm that:\n%s" $part (get $ways $part) $command }}
 {{- $applied := lookup "v1" "ConfigMap" $namespace $object }}
-{{- if and $applied.immutable (ne (dig "data" "checksum" "" $applied) $sum) }}
-{{- fail $advice }}
+{{- $inSecret := get $state (print $part "-checksum") | b64dec }}
+{{- $isRefused := and $sum (ne $start "restore") (or $hasFormed (and $hasOlderClaim (not $applied))) }}
+{{- if $applied.immutable }}
+{{- $isRefused = ne (dig "data" "checksum" "" $applied) $sum }}
+{{- else if $inSecret }}
+{{- $isRefused = ne $inSecret (get (include "holdfast.secretChecksums" $ | fromJson) $part) }}
 {{- end }}
+{{- if $isRefused }}{{ $refusals = append $refusals $advice }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -174,13 +198,20 @@ metadata:
   name: {{ $object }}
   namespace: {{ quote $namespace }}
   annotations:
-    kubernetes.io/description: {{ quote $advice }}
+    kubernetes.io/description: |-
+      The values below `cluster` apply only to a new cluster.
+      {{- nindent 6 $advice }}
     {{- if eq (dig "retention" "whenDeleted" "Retain" $.Values.server.storage) "Retain" }}
     # It remains with the claims, on which a later release would run the same cluster.
     helm.sh/resource-policy: keep
     {{- end }}
 data:
   checksum: {{ quote $sum }}
+{{- end }}
+{{- if $refusals }}
+{{- $reason := "The values below `cluster` apply only to a new cluster. This release has one already, and these values did not form it." }}
+{{- $anew := printf "To discard that cluster instead, uninstall the release, and delete its claims and the ConfigMaps %s-initial-holders and %s-initial-setup." $name $name }}
+{{- fail (concat (list $reason) $refusals (list $anew) | join "\n\n") }}
 {{- end }}
 {{- end }}
 
@@ -200,7 +231,8 @@ data:
 {{- $configMaps = append $configMaps (list . $.Values.ca.configMap) }}
 {{- end }}
 {{- end }}
+{{- $inSecret := include "holdfast.secretChecksums" . | fromJson }}
 {{- dict "start" $start "bootstrap" (include "holdfast.bootstrapFile" .) "setup" $setup "replicas" (int .Values.server.replicas)
-  "checksums" (include "holdfast.initialChecksums" . | fromJson)
+  "checksums" (include "holdfast.initialChecksums" . | fromJson) "holdersChecksum" $inSecret.holders "setupChecksum" $inSecret.setup
   "apiCa" .Values.ca.certificate "caConfigMaps" $configMaps | toPrettyJson }}
 {{- end }}

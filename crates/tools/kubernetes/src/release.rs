@@ -12,6 +12,8 @@ use zeroize::Zeroizing;
 const KEY: &str = "bootstrap.key";
 const CA: &str = "ca.pem";
 const FORMED: &str = "formed";
+const HOLDERS: &str = "holders-checksum";
+const SETUP: &str = "setup-checksum";
 
 /// The content of the Secret. A text that it lacks is empty. There is no `Debug`, because of the key.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -20,6 +22,9 @@ pub struct ReleaseState {
     /// The CA certificates with which an empty pod verifies the cluster before it logs in.
     pub ca_pem: String,
     pub has_formed: bool,
+    /// Of the values that formed the cluster, if its chart had no ConfigMaps for them.
+    pub holders_checksum: String,
+    pub setup_checksum: String,
 }
 
 impl ReleaseState {
@@ -32,6 +37,8 @@ impl ReleaseState {
             bootstrap_key: Zeroizing::new(text(KEY)?),
             ca_pem: text(CA)?,
             has_formed: !text(FORMED)?.is_empty(),
+            holders_checksum: text(HOLDERS)?,
+            setup_checksum: text(SETUP)?,
         })
     }
 
@@ -41,6 +48,7 @@ impl ReleaseState {
         json!({
             KEY: value(&self.bootstrap_key), CA: value(&self.ca_pem),
             FORMED: value(if self.has_formed { "true" } else { "" }),
+            HOLDERS: value(&self.holders_checksum), SETUP: value(&self.setup_checksum),
         })
     }
 }
@@ -104,20 +112,18 @@ impl HelmRelease {
         Ok(state)
     }
 
-    /// Makes Kubernetes refuse changes of the values that apply only once. `applied` replaces the checksum that the chart has written.
-    pub async fn freeze(&self, part: &str, applied: Option<&str>) -> Result<(), ApiError> {
+    /// Makes Kubernetes refuse values with another checksum than `applied`, unless it refuses changes already. Returns whether this has
+    /// replaced the checksum that the chart has written.
+    pub async fn freeze(&self, part: &str, applied: &str) -> Result<bool, ApiError> {
         let path = format!("{}{part}", self.initial);
-        let is_frozen = match (self.api.get(&path).await?, applied) {
-            (Some(known), _) => known["immutable"] == true,
-            (None, Some(_)) => return Err(missing(&path)),
-            // An operator has deleted it to allow the next upgrade.
-            (None, None) => return Ok(()),
+        // It is missing while an operator replaces it, and until a sync follows its deletion.
+        let Some(known) = self.api.get(&path).await?.filter(|it| it["immutable"] != true) else {
+            return Ok(false);
         };
-        if !is_frozen {
-            let data = applied.map_or_else(|| json!({}), |sum| json!({ "checksum": sum }));
-            self.api.merge(&path, &json!({ "immutable": true, "data": data })).await?;
-        }
-        Ok(())
+        self.api
+            .merge(&path, &json!({ "immutable": true, "data": { "checksum": applied } }))
+            .await?;
+        Ok(known["data"]["checksum"] != applied)
     }
 
     /// Stores CA certificates in a ConfigMap of the release.

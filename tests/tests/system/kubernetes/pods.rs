@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stderr, reason = "a failed write appears between the steps of the test")]
 
+use super::initial_values::{FROZEN, helm_refuses};
 use holdfast_doubles::buckets::BucketDouble;
 use holdfast_doubles::certificates::acceptor;
 use holdfast_tests::{Http, PodBed, until};
@@ -11,8 +12,9 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-const HELM: &str = "helm upgrade --install holdfast $REPOSITORY/cluster-config/helm --timeout 4m";
-const PRODUCTION: &str =
+pub(super) const HELM: &str =
+    "helm upgrade --install holdfast $REPOSITORY/cluster-config/helm --timeout 4m";
+pub(super) const PRODUCTION: &str =
     "-f $REPOSITORY/tests/tests/system/kubernetes/production.yaml -f holders.yaml";
 const READY: &str = "kubectl get pods -l app.kubernetes.io/name=holdfast --no-headers | echo pods $(awk '{ print $2 }') end";
 const SAVE_CA: &str =
@@ -20,7 +22,7 @@ const SAVE_CA: &str =
 const POD_IDS: &str = "kubectl get pods holdfast-{0,1,2} -o 'jsonpath={..metadata.uid}'";
 
 /// A namespace that enforces Pod Security, the key of a seal, and the key holders a, b and c.
-async fn prepared(images: &[&str]) -> Option<PodBed> {
+pub(super) async fn prepared(images: &[&str]) -> Option<PodBed> {
     let bed = PodBed::start(images).await?;
     bed.run(
         "kubectl create namespace holdfast; kubectl config set-context --current --namespace holdfast
@@ -38,7 +40,7 @@ async fn helm(bed: &PodBed, flags: &str) {
 }
 
 /// Waits until the pods are exactly these, with 1 for a ready one.
-async fn await_pods(bed: &PodBed, states: &str) {
+pub(super) async fn await_pods(bed: &PodBed, states: &str) {
     let expected: String = states.chars().map(|state| format!("{state}/1 ")).collect();
     bed.until(READY, &format!("pods {expected}end")).await;
 }
@@ -49,7 +51,7 @@ fn at(pod: usize) -> String {
     format!("holdfast --addr https://{ip}:8200 --tls-server-name localhost --ca-cert ca.pem")
 }
 
-async fn await_log(bed: &PodBed, pod: usize, text: &str) {
+pub(super) async fn await_log(bed: &PodBed, pod: usize, text: &str) {
     bed.until(&format!("kubectl logs holdfast-{pod}"), text).await;
 }
 
@@ -236,40 +238,6 @@ async fn pod_that_the_cluster_needs_keeps_voting() {
     }
 }
 
-/// Through Helm, and through tools that only render the chart.
-async fn changes_need_a_confirmation(bed: &PodBed, flags: &str) {
-    let upgrade = async |change: &str| {
-        bed.attempt(&format!("{HELM} {PRODUCTION} {flags} --set {change}")).await
-    };
-    let sync = async |change: &str| {
-        bed.attempt(&format!(
-            "helm template holdfast $REPOSITORY/cluster-config/helm {PRODUCTION} {flags} --set {change} -s templates/server.yaml \
-            | kubectl apply --server-side --force-conflicts --dry-run=server -f -"
-        ))
-        .await
-    };
-    let frozen =
-        "kubectl get configmap holdfast-initial-{holders,setup} -o 'jsonpath={..immutable}'";
-    bed.until(frozen, "true true").await;
-    sync("server.replicas=3").await.unwrap();
-    for (change, part) in [
-        ("cluster.adminServiceAccount=false", "setup"),
-        ("'cluster.setup.app\\.hcl='", "setup"),
-        ("cluster.holders.c=age1other", "holders"),
-    ] {
-        assert!(upgrade(change).await.unwrap_err().contains(&format!("Change its {part} with")));
-        let refusal = sync(change).await.unwrap_err();
-        assert!(refusal.contains(&format!("-initial-{part}\" is invalid")), "{refusal}");
-    }
-    let refusal = upgrade("cluster.threshold=3").await.unwrap_err();
-    let (_, confirmation) = refusal.split_once("Then confirm it: ").expect(&refusal);
-    bed.run(confirmation.lines().next().unwrap()).await;
-    upgrade("cluster.threshold=3").await.unwrap();
-    bed.until(frozen, "true true").await;
-    sync("cluster.threshold=3").await.unwrap();
-    sync("cluster.threshold=2").await.unwrap_err();
-}
-
 #[tokio::test]
 async fn job_and_deployment_get_their_secrets() {
     let Some(bed) = prepared(&[]).await else { return };
@@ -304,7 +272,8 @@ async fn job_and_deployment_get_their_secrets() {
     admin.put_secret("app/db", json!({ "password": "the second" })).await;
     bed.until(size, "23 /vault/secrets/db.env").await;
 
-    changes_need_a_confirmation(&bed, flags).await;
+    bed.until(FROZEN, "true true").await;
+    helm(&bed, flags).await;
     admin.write("sys/rotate/ca", json!({ "step": "prepare" })).await;
     bed.until(&format!("{SAVE_CA} | grep -c BEGIN"), "2").await;
 
@@ -361,8 +330,7 @@ async fn release_of_the_last_chart_upgrades_in_place() {
     bed.until(&format!("{} read --field failure_tolerance sys/ha-status", at(0)), "1").await;
     let writer = ServiceWriter::start(&admin).await;
 
-    let refusal = bed.attempt(&format!("{HELM} {PRODUCTION}")).await.unwrap_err();
-    assert!(refusal.contains("without cluster.holders"), "{refusal}");
+    helm_refuses(&bed, "", &["holders", "setup"]).await;
     // With reused values, the strategy stays OnDelete, and the old image starts under the new chart.
     bed.run(&format!("{HELM} --reuse-values; kubectl delete pod holdfast-0")).await;
     await_pods(&bed, "111").await;
@@ -449,9 +417,8 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
     bed.run(&saved).await;
 
     bed.run("helm uninstall holdfast --wait; timeout 40 kubectl delete pvc --all").await;
-    let other =
-        bed.attempt(&format!("{HELM} {PRODUCTION} {flags} --set cluster.threshold=3")).await;
-    assert!(other.unwrap_err().contains("Change its holders with a rekey"));
+    helm_refuses(&bed, &format!("{flags} --set cluster.threshold=3"), &["holders"]).await;
+    bed.run("kubectl delete configmap holdfast-initial-{holders,setup}").await;
     helm(&bed, &flags).await;
     await_log(&bed, 0, "a restore with cluster.restore=true").await;
     helm(&bed, &format!("{flags} --set cluster.restore=true")).await;
@@ -468,6 +435,8 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
         await_log(&bed, pod, "waits_for=\"the key holders").await;
     }
     approve(&bed, 0).await;
+    // The cluster has the holders and the setup of the backup, whatever the values say.
+    bed.run(&helm_refuses(&bed, &flags, &["holders", "setup"]).await).await;
     helm(&bed, &format!("{flags} --wait")).await;
     let admin = administrator(&bed).await;
     assert_members(&admin, 3).await;

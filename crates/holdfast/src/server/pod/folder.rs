@@ -36,8 +36,7 @@ const ADVICE: [(&str, &str); 5] = [
 
 /// What the folder was written from.
 pub(in crate::server) struct PodFolder {
-    bootstrap: String,
-    replicas: u64,
+    pub(super) values: ChartValues,
     key: Zeroizing<String>,
 }
 
@@ -144,11 +143,7 @@ impl NodePod {
         write_ca(&values, &state)?;
         let invitation = Path::new(INVITATIONS).join(self.name_and_domain().0);
         std::os::unix::fs::symlink(invitation, dir.join(INVITATION_FILE))?;
-        Ok(Some(PodFolder {
-            bootstrap: values.bootstrap,
-            replicas: values.replicas,
-            key: state.bootstrap_key,
-        }))
+        Ok(Some(PodFolder { values, key: state.bootstrap_key }))
     }
 
     /// Keeps the folder's CA current. Returns if the node must restart, because it reads the other files only once.
@@ -166,11 +161,11 @@ impl NodePod {
             let (Ok(values), Ok(state)) = read else { continue };
             // A restart seals an initialized node. That needs one only if it waits for a pod that will not come.
             let is_outdated = if is_initialized() {
-                values.replicas < folder.replicas
+                values.replicas < folder.values.replicas
             } else {
                 let has_other_key =
                     !state.bootstrap_key.is_empty() && state.bootstrap_key != folder.key;
-                has_other_key || values.bootstrap != folder.bootstrap
+                has_other_key || values.bootstrap != folder.values.bootstrap
             };
             if is_outdated {
                 return print_stderr(

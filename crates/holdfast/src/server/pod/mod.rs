@@ -27,7 +27,7 @@ const VALUES_FILE: &str = "/etc/holdfast/release/values.json";
 const ROUND: Duration = Duration::from_secs(1);
 
 /// What the chart says about the cluster, in `templates/_cluster.tpl`.
-#[derive(Deserialize)]
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ChartValues {
     /// `bootstrap.toml`, with an empty public key.
@@ -36,7 +36,13 @@ struct ChartValues {
     setup: BTreeMap<String, String>,
     /// The number of nodes in that file.
     replicas: u64,
-    checksums: InitialChecksums,
+    /// For the ConfigMaps `NAME-initial-PART`. The chart of `8c66c876` has none.
+    checksums: Option<InitialChecksums>,
+    /// That chart compares these two with the Secret. The one of `8b7125f9` has neither.
+    #[serde(default)]
+    holders_checksum: String,
+    #[serde(default)]
+    setup_checksum: String,
     start: ClusterStart,
     /// Who has issued the certificate of the API, if not the cluster.
     api_ca: String,
@@ -107,7 +113,7 @@ impl NodePod {
             () = Self::until_removed(node) => return Ended::Removed,
             never = self.advise(node) => match never {},
             never = self.remove_surplus(node) => match never {},
-            never = self.publish(node) => match never {},
+            never = self.publish(node, folder) => match never {},
         };
         if is_stopped { self.before_stop(node).await } else { Ended::Asked }
     }
