@@ -60,7 +60,7 @@ metadata:
   annotations:
     kubernetes.io/description: |-
       The values below `cluster` apply only to a new cluster.
-      Change the cluster's holders with a rekey. When it matches the values, confirm that:
+      Check holders, threshold and displayName. A rekey changes the first two. When the cluster matches these values, confirm that:
       echo '{"apiVersion":"v1","data":{"checksum":""},"immutable":true,"kind":"ConfigMap","metadata":{"annotations":{"meta.helm.sh/release-name":"holdfast","meta.helm.sh/release-namespace":"holdfast"},"labels":{"app.kubernetes.io/managed-by":"Helm"},"name":"holdfast-initial-holders","namespace":"holdfast"}}' | kubectl replace --force -f -
     # It remains with the claims, on which a later release would run the same cluster.
     helm.sh/resource-policy: keep
@@ -75,7 +75,7 @@ metadata:
   annotations:
     kubernetes.io/description: |-
       The values below `cluster` apply only to a new cluster.
-      Change the cluster's setup with `holdfast apply`, or for adminServiceAccount in the role holdfast-admin. When it matches the values, confirm that:
+      Check setup, backup and adminServiceAccount. `holdfast apply` changes them, the last in the role holdfast-admin. When the cluster matches these values, confirm that:
       echo '{"apiVersion":"v1","data":{"checksum":""},"immutable":true,"kind":"ConfigMap","metadata":{"annotations":{"meta.helm.sh/release-name":"holdfast","meta.helm.sh/release-namespace":"holdfast"},"labels":{"app.kubernetes.io/managed-by":"Helm"},"name":"holdfast-initial-setup","namespace":"holdfast"}}' | kubectl replace --force -f -
     # It remains with the claims, on which a later release would run the same cluster.
     helm.sh/resource-policy: keep

@@ -137,6 +137,17 @@ backup.hcl: |
 {{- end }}
 {{- end }}
 
+{{/* With another name, the release would delete its nodes and begin with empty ones. */}}
+{{- define "holdfast.checkName" -}}
+{{- if and .Release.IsUpgrade .Values.server.enabled (not (lookup "apps/v1" "StatefulSet" .Release.Namespace .Values.name)) }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if and (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name) (eq (first .spec.template.spec.containers).name "holdfast") }}
+{{- fail (printf "this release runs a cluster under the name %s, and another name would replace it with an empty one. Set name=%[1]s, or uninstall the release first" .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Of the values that apply only to a new cluster, as JSON. They are empty for a cluster that an operator initializes. */}}
 {{- define "holdfast.initialChecksums" -}}
 {{- $sums := dict "holders" "" "setup" "" }}
@@ -165,7 +176,7 @@ echo '{{ toJson $confirmed }}' | kubectl replace --force -f -
 {{- end }}
 
 {{/*
-An upgrade must not seem to remove a holder or a role. The leader makes these ConfigMaps immutable, so Kubernetes refuses a change
+An upgrade must not seem to remove a holder or a role. The nodes make these ConfigMaps immutable, so Kubernetes refuses a change
 from any tool. The lookups change no output. They let Helm say what to do, and refuse also while a ConfigMap is missing.
 */}}
 {{- define "holdfast.initialConfigMaps" -}}
@@ -176,12 +187,13 @@ from any tool. The lookups change no output. They let Helm say what to do, and r
 {{- $state := $secret.data | default dict }}
 {{- $hasFormed := and $state.formed (not (get $state "bootstrap.key")) }}
 {{- $hasOlderClaim := and (eq $start "form") (not $secret) (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name) | dig "metadata" "labels" "app.kubernetes.io/name" "") }}
-{{- $ways := dict "holders" "a rekey" "setup" (printf "`holdfast apply`, or for adminServiceAccount in the role %s-admin" $name) }}
+{{- $ways := dict "holders" "holders, threshold and displayName. A rekey changes the first two"
+  "setup" (printf "setup, backup and adminServiceAccount. `holdfast apply` changes them, the last in the role %s-admin" $name) }}
 {{- $refusals := list }}
 {{- range $part, $sum := include "holdfast.initialChecksums" . | fromJson }}
 {{- $object := printf "%s-initial-%s" $name $part }}
 {{- $command := include "holdfast.confirmation" (dict "object" $object "sum" $sum "release" $.Release) }}
-{{- $advice := printf "Change the cluster's %s with %s. When it matches the values, confirm that:\n%s" $part (get $ways $part) $command }}
+{{- $advice := printf "Check %s. When the cluster matches these values, confirm that:\n%s" (get $ways $part) $command }}
 {{- $applied := lookup "v1" "ConfigMap" $namespace $object }}
 {{- $inSecret := get $state (print $part "-checksum") | b64dec }}
 {{- $isRefused := and $sum (ne $start "restore") (or $hasFormed (and $hasOlderClaim (not $applied))) }}
@@ -209,7 +221,7 @@ data:
   checksum: {{ quote $sum }}
 {{- end }}
 {{- if $refusals }}
-{{- $reason := "The values below `cluster` apply only to a new cluster. This release has one already, and these values did not form it." }}
+{{- $reason := "The values below `cluster` apply only to a new cluster. This release has had one, and these are not the values on record for it." }}
 {{- $anew := printf "To discard that cluster instead, uninstall the release, and delete its claims and the ConfigMaps %s-initial-holders and %s-initial-setup." $name $name }}
 {{- fail (concat (list $reason) $refusals (list $anew) | join "\n\n") }}
 {{- end }}

@@ -4,6 +4,7 @@
 {{- $pod := dict "name" $name "own" $own "root" . "annotations" dict }}
 {{- $start := include "holdfast.start" . }}
 {{- include "holdfast.checkCluster" . }}
+{{- include "holdfast.checkName" . }}
 {{- if .Values.createNamespace }}
 ---
 apiVersion: v1

@@ -2,7 +2,7 @@
 
 use super::first_start::{Prepared, api_authorities, created, parse_address};
 use super::join_by_login::{self, JoinByLogin};
-use super::pod::PodFolder;
+use super::pod::{NodePod, PodFolder, ReleaseGate};
 use super::{DATA_DIR, ServerArgs};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use holdfast_bootstrap::{FILE, Folder, SETUP};
@@ -104,13 +104,15 @@ fn founder(
             &format!("\n{}", *pem.with_context(|| format!("cannot read {}", file.display()))?);
     }
     let is_pod = args.statefulset.is_some();
+    let pod = if is_pod { NodePod::of(args)? } else { None };
     let options = FounderOptions {
         address,
         region: args.region.clone(),
         tls_names: args.tls_names.clone(),
         identity: args.identity.clone(),
         api_authorities,
-        apply: if is_pod { PodFolder::apply_setup } else { setup::apply },
+        apply: setup::apply,
+        gate: pod.map(|pod| Box::new(ReleaseGate::new(pod, Arc::clone(folder))) as _),
         reword: if is_pod { PodFolder::reword } else { std::convert::identity },
     };
     Ok(Founder::open(dir, Arc::clone(folder), options)?)

@@ -31,7 +31,10 @@ pub use config::{
 };
 pub use config::{key_of_variable, variables_in_use};
 pub use drill::run_restore_drill;
-pub use forming::{ApplySetup, Founder, FounderOptions, check_bootstrap_file, wait_for_cluster};
+pub use forming::{
+    ApplySetup, FormingGate, FormingStep, Founder, FounderOptions, check_bootstrap_file,
+    wait_for_cluster,
+};
 pub use holdfast_bootstrap::{InvalidAddress, NodeAddress};
 pub use holdfast_request::openapi_document;
 pub use join::JoinOptions;

@@ -112,6 +112,24 @@ impl HelmRelease {
         Ok(state)
     }
 
+    /// Whether the release has the values with this checksum. If so, `is_final` makes Kubernetes refuse others, and fails if an upgrade
+    /// comes first.
+    pub async fn has_checksum(
+        &self,
+        part: &str,
+        own: &str,
+        is_final: bool,
+    ) -> Result<bool, ApiError> {
+        let path = format!("{}{part}", self.initial);
+        let known = self.api.get(&path).await?.ok_or_else(|| missing(&path))?;
+        let is_same = known["data"]["checksum"] == own;
+        if is_same && is_final {
+            let metadata = json!({ "resourceVersion": known["metadata"]["resourceVersion"] });
+            self.api.merge(&path, &json!({ "metadata": metadata, "immutable": true })).await?;
+        }
+        Ok(is_same)
+    }
+
     /// Makes Kubernetes refuse values with another checksum than `applied`, unless it refuses changes already. Returns whether this has
     /// replaced the checksum that the chart has written.
     pub async fn freeze(&self, part: &str, applied: &str) -> Result<bool, ApiError> {

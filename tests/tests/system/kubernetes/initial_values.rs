@@ -1,6 +1,8 @@
 //! The values below `cluster` apply only once. No tool may report that it has changed them for a cluster that exists.
 
-use super::pods::{HELM, PRODUCTION, await_log, await_pods, prepared};
+use super::pods::{
+    HELM, PRODUCTION, SAVE_CA, administrator, approve, await_log, await_pods, prepared,
+};
 use holdfast_tests::PodBed;
 
 const ONE_NODE: &str = "-f $REPOSITORY/cluster-config/helm/values-one-machine.yaml";
@@ -50,6 +52,9 @@ async fn confirmation_allows_only_the_values_that_it_names() {
     all_refuse(&bed, &with("cluster.adminServiceAccount=false"), "setup").await;
     all_refuse(&bed, &with("'cluster.setup.app\\.hcl='"), "setup").await;
 
+    let renamed = upgrade(&bed, &with("name=other")).await.unwrap_err();
+    assert!(renamed.contains("Set name=holdfast"), "{renamed}");
+
     // From here on, no leader guards the values.
     bed.run("kubectl cordon node; kubectl delete pod holdfast-0").await;
     let (confirmed, other) = (with("cluster.threshold=3"), with("cluster.holders.c=age1other"));
@@ -75,6 +80,32 @@ async fn confirmation_allows_only_the_values_that_it_names() {
     .await;
     bed.run(&helm_refuses(&bed, &confirmed, &["holders", "setup"]).await).await;
     upgrade(&bed, &format!("{confirmed} --wait")).await.unwrap();
+}
+
+#[tokio::test]
+async fn cluster_forms_from_the_last_values_while_its_pod_has_older_ones() {
+    let Some(bed) = prepared(&[]).await else { return };
+    let first = format!("{ONE_NODE} --set-json 'server.seals=[]'");
+    bed.run("kubectl cordon node").await;
+    upgrade(&bed, &first).await.unwrap();
+    // What the pod sees of an upgrade that has changed the holders.
+    bed.run(
+        r#"kubectl patch configmap holdfast-initial-holders -p '{"data": {"checksum": "newer"}}'; kubectl uncordon node"#,
+    )
+    .await;
+    await_log(&bed, 0, "the values of the last upgrade").await;
+    assert!(!bed.run("kubectl logs holdfast-0").await.contains("initialized the cluster"));
+    upgrade(&bed, &format!("{first} --force-conflicts")).await.unwrap();
+    await_log(&bed, 0, "the key holders to unseal the cluster:").await;
+    all_refuse(&bed, &format!("{first} --set cluster.threshold=3"), "holders").await;
+
+    bed.until(SAVE_CA, "CERTIFICATE").await;
+    let last = format!("{first} --set 'cluster.setup.app\\.hcl='");
+    upgrade(&bed, &last).await.unwrap();
+    approve(&bed, 0).await;
+    upgrade(&bed, &format!("{last} --wait")).await.unwrap();
+    administrator(&bed).await.get("auth/kubernetes/role/app").await.expect(404);
+    all_refuse(&bed, &first, "setup").await;
 }
 
 #[tokio::test]

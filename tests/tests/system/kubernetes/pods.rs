@@ -17,7 +17,7 @@ pub(super) const HELM: &str =
 pub(super) const PRODUCTION: &str =
     "-f $REPOSITORY/tests/tests/system/kubernetes/production.yaml -f holders.yaml";
 const READY: &str = "kubectl get pods -l app.kubernetes.io/name=holdfast --no-headers | echo pods $(awk '{ print $2 }') end";
-const SAVE_CA: &str =
+pub(super) const SAVE_CA: &str =
     "kubectl get configmap holdfast-ca -o 'jsonpath={.data.ca\\.pem}' | tee ca.pem";
 const POD_IDS: &str = "kubectl get pods holdfast-{0,1,2} -o 'jsonpath={..metadata.uid}'";
 
@@ -55,13 +55,13 @@ pub(super) async fn await_log(bed: &PodBed, pod: usize, text: &str) {
     bed.until(&format!("kubectl logs holdfast-{pod}"), text).await;
 }
 
-async fn approve(bed: &PodBed, pod: usize) {
+pub(super) async fn approve(bed: &PodBed, pod: usize) {
     bed.run(&format!("for key in a b; do {} operator unseal --key $key --yes; done", at(pod)))
         .await;
 }
 
 /// Logs in as the guide does, for commands and for the client that it returns.
-async fn administrator(bed: &PodBed) -> Http {
+pub(super) async fn administrator(bed: &PodBed) -> Http {
     let ca = bed.run(SAVE_CA).await;
     let login = "login --method kubernetes role=holdfast-admin jwt=-";
     let token = "kubectl create token holdfast-admin --audience holdfast-admin";

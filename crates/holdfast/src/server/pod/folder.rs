@@ -1,9 +1,10 @@
 //! Writes the bootstrap folder of a pod, from the chart's values and the state of the release.
 
+use super::gate::OUTDATED;
 use super::{ChartValues, ClusterStart, LastReport, NodePod, ROUND};
 use anyhow::{Context as _, ensure};
 use holdfast_bootstrap::{
-    BootstrapKey, CA_FILE, FILE, INVITATION_FILE, KEY_FILE, SETUP, SetupAttempt, TomlSource,
+    BootstrapKey, CA_FILE, FILE, Folder, INVITATION_FILE, KEY_FILE, SETUP, TomlSource,
 };
 use holdfast_cli::new_file;
 use holdfast_cli::output::print_stderr;
@@ -14,7 +15,11 @@ use zeroize::Zeroizing;
 
 const INVITATIONS: &str = "/etc/holdfast/invitations";
 /// What a node waits for, and how to get there in Kubernetes.
-const ADVICE: [(&str, &str); 5] = [
+const ADVICE: [(&str, &str); 6] = [
+    (
+        OUTDATED,
+        "the values of the last upgrade, which can take a minute. If that upgrade has failed, repeat it",
+    ),
     (
         "the bootstrap key: ",
         "a member of the cluster that this release has formed. If all volumes are lost, restore a backup with cluster.restore=true, or uninstall the release to begin a new cluster",
@@ -36,7 +41,8 @@ const ADVICE: [(&str, &str); 5] = [
 
 /// What the folder was written from.
 pub(in crate::server) struct PodFolder {
-    pub(super) values: ChartValues,
+    bootstrap: String,
+    replicas: u64,
     key: Zeroizing<String>,
 }
 
@@ -44,23 +50,25 @@ impl PodFolder {
     /// On a volume in memory.
     pub(in crate::server) const PATH: &str = "/tmp/bootstrap";
 
-    /// Writes the setup only between two attempts, so that none reads a part of it.
-    pub(in crate::server) fn apply_setup(attempt: &SetupAttempt<'_>) -> Result<(), String> {
-        let written = || {
-            let dir = attempt.folder.path.join(SETUP);
-            empty_directory(&dir)?;
-            for (name, text) in ChartValues::read()?.setup {
-                let is_below =
-                    Path::new(&name).components().all(|it| matches!(it, Component::Normal(_)));
-                ensure!(is_below, "cluster.setup: {name:?} is not a relative path");
-                let file = dir.join(name);
-                std::fs::create_dir_all(file.parent().unwrap_or(&dir))?;
-                new_file::replace(&file, &text)?;
-            }
-            Ok(())
-        };
-        written().map_err(|why| format!("{why:#}"))?;
-        holdfast_cli::setup::apply(attempt)
+    /// It runs only between two attempts, so that none reads a part of the setup.
+    pub(super) fn write_setup(values: &ChartValues) -> anyhow::Result<()> {
+        let dir = Path::new(Self::PATH).join(SETUP);
+        empty_directory(&dir)?;
+        for (name, text) in &values.setup {
+            let is_below =
+                Path::new(name).components().all(|it| matches!(it, Component::Normal(_)));
+            ensure!(is_below, "cluster.setup: {name:?} is not a relative path");
+            let file = dir.join(name);
+            std::fs::create_dir_all(file.parent().unwrap_or(&dir))?;
+            new_file::replace(&file, text)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the node has read its bootstrap file from these values.
+    pub(super) fn is_from(folder: &Folder, values: &ChartValues) -> anyhow::Result<bool> {
+        Ok(bootstrap_file(values, folder.file.public_key.to_string())?.text()
+            == folder.source.text())
     }
 
     /// Replaces advice that is meant for a machine with a folder.
@@ -73,6 +81,12 @@ impl PodFolder {
         let found = ADVICE.iter().find(|(part, _)| waits_for.contains(part));
         found.map_or(waits_for, |(_, advice)| (*advice).to_owned())
     }
+}
+
+fn bootstrap_file(values: &ChartValues, public_key: String) -> anyhow::Result<TomlSource> {
+    let mut file = TomlSource::new(&Path::new(PodFolder::PATH).join(FILE), &values.bootstrap);
+    file.set("bootstrap.public_key", public_key)?;
+    Ok(file)
 }
 
 fn empty_directory(dir: &Path) -> std::io::Result<()> {
@@ -137,13 +151,18 @@ impl NodePod {
             public_key = key.with_context(invalid)?.public();
             new_file::replace(&dir.join(KEY_FILE), &state.bootstrap_key)?;
         }
-        let mut file = TomlSource::new(&dir.join(FILE), &values.bootstrap);
-        file.set("bootstrap.public_key", public_key.to_string())?;
-        new_file::replace(&dir.join(FILE), file.text())?;
+        new_file::replace(
+            &dir.join(FILE),
+            bootstrap_file(&values, public_key.to_string())?.text(),
+        )?;
         write_ca(&values, &state)?;
         let invitation = Path::new(INVITATIONS).join(self.name_and_domain().0);
         std::os::unix::fs::symlink(invitation, dir.join(INVITATION_FILE))?;
-        Ok(Some(PodFolder { values, key: state.bootstrap_key }))
+        Ok(Some(PodFolder {
+            bootstrap: values.bootstrap,
+            replicas: values.replicas,
+            key: state.bootstrap_key,
+        }))
     }
 
     /// Keeps the folder's CA current. Returns if the node must restart, because it reads the other files only once.
@@ -161,11 +180,11 @@ impl NodePod {
             let (Ok(values), Ok(state)) = read else { continue };
             // A restart seals an initialized node. That needs one only if it waits for a pod that will not come.
             let is_outdated = if is_initialized() {
-                values.replicas < folder.values.replicas
+                values.replicas < folder.replicas
             } else {
                 let has_other_key =
                     !state.bootstrap_key.is_empty() && state.bootstrap_key != folder.key;
-                has_other_key || values.bootstrap != folder.values.bootstrap
+                has_other_key || values.bootstrap != folder.bootstrap
             };
             if is_outdated {
                 return print_stderr(

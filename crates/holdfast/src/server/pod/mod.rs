@@ -1,16 +1,19 @@
 //! A node in a pod of the Helm chart. It takes the steps that an operator would take.
 //!
 //! - `folder`: an empty pod gets a bootstrap folder, with which it forms the cluster or joins it by login.
+//! - `gate`: the cluster forms from the values of the last upgrade, and no others.
 //! - `members`: the members follow `replicas`, and a pod stops only when the cluster can spare it.
-//! - `publish`: the leader publishes the CA, that the cluster exists, and the values that formed it.
+//! - `publish`: the leader publishes the CA and that the cluster exists, and marks values that did not form it.
 //!
 //! Invariant: a member starts and serves without the Kubernetes API server.
 
 mod folder;
+mod gate;
 mod members;
 mod publish;
 
 pub(super) use folder::PodFolder;
+pub(super) use gate::ReleaseGate;
 
 use super::ServerArgs;
 use super::first_start::parse_address;
@@ -113,7 +116,7 @@ impl NodePod {
             () = Self::until_removed(node) => return Ended::Removed,
             never = self.advise(node) => match never {},
             never = self.remove_surplus(node) => match never {},
-            never = self.publish(node, folder) => match never {},
+            never = self.publish(node) => match never {},
         };
         if is_stopped { self.before_stop(node).await } else { Ended::Asked }
     }

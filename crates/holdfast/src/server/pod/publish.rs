@@ -1,6 +1,6 @@
-//! The leader publishes the cluster CA, and records that the cluster exists and which values formed it.
+//! The leader publishes the cluster CA, records that the cluster exists, and marks values that did not form it.
 
-use super::{ChartValues, ClusterStart, LastReport, NodePod, PodFolder, ROUND};
+use super::{ChartValues, ClusterStart, LastReport, NodePod, ROUND};
 use holdfast_kubernetes::ReleaseState;
 use holdfast_node::RunningNode;
 use std::convert::Infallible;
@@ -18,15 +18,11 @@ struct PublishedFacts {
 }
 
 impl NodePod {
-    pub(super) async fn publish(
-        &self,
-        node: &RunningNode,
-        folder: Option<&PodFolder>,
-    ) -> Infallible {
+    pub(super) async fn publish(&self, node: &RunningNode) -> Infallible {
         let (mut published, mut last) = (None, LastReport::default());
         loop {
             if node.leads() {
-                let done = self.publish_once(node, folder, &mut published).await;
+                let done = self.publish_once(node, &mut published).await;
                 let error = done.err().map(|error| format!("{error:#}")).unwrap_or_default();
                 if last.is_new(&error) {
                     tracing::warn!(error, "cannot update the objects of the release, will retry");
@@ -39,7 +35,6 @@ impl NodePod {
     async fn publish_once(
         &self,
         node: &RunningNode,
-        folder: Option<&PodFolder>,
         published: &mut Option<(PublishedFacts, Instant)>,
     ) -> anyhow::Result<()> {
         let facts = PublishedFacts {
@@ -57,18 +52,8 @@ impl NodePod {
             self.release.publish_ca(namespace, name, &facts.ca_pem).await?;
         }
         if facts.is_initialized {
-            // The values form a cluster only through a folder with the bootstrap key. A restored one has those of its backup.
-            let founding = folder.map(|folder| &folder.values);
-            let founding = founding
-                .filter(|it| it.start == ClusterStart::Form && !state.bootstrap_key.is_empty());
-            self.freeze_values(&facts, founding, &state).await?;
+            self.freeze_values(&facts, &state).await?;
             let record = |state: &mut ReleaseState| {
-                if let Some(founding) = founding.filter(|it| it.checksums.is_none()) {
-                    state.holders_checksum.clone_from(&founding.holders_checksum);
-                    if !facts.is_forming {
-                        state.setup_checksum.clone_from(&facts.values.setup_checksum);
-                    }
-                }
                 state.has_formed = true;
                 if !facts.is_forming {
                     state.bootstrap_key.clear();
@@ -80,38 +65,30 @@ impl NodePod {
         Ok(())
     }
 
-    /// Values that have not formed the cluster get the empty checksum, so that upgrades fail until an operator confirms them.
+    /// The gate has frozen the values that formed the cluster. Others, also those beside a restore, get the empty checksum, so that
+    /// upgrades fail until an operator confirms them.
     async fn freeze_values(
         &self,
         facts: &PublishedFacts,
-        founding: Option<&ChartValues>,
         state: &ReleaseState,
     ) -> anyhow::Result<()> {
         let values = &facts.values;
         let Some(sums) = &values.checksums else { return Ok(()) };
-        let is_recorded = |recorded: &str, own: &str| !recorded.is_empty() && recorded == own;
-        // The node has read its holders once, and reads its setup again for each attempt.
-        let holders = match founding.and_then(|it| it.checksums.as_ref()) {
-            Some(founding) => founding.holders.as_str(),
-            None if is_recorded(&state.holders_checksum, &values.holders_checksum) => &sums.holders,
-            None => "",
-        };
-        self.freeze("holders", holders).await?;
-        match founding {
-            Some(_) if facts.is_forming => Ok(()),
-            None if !is_recorded(&state.setup_checksum, &values.setup_checksum) => {
-                self.freeze("setup", "").await
+        let parts = [
+            ("holders", &sums.holders, &values.holders_checksum, &state.holders_checksum),
+            ("setup", &sums.setup, &values.setup_checksum, &state.setup_checksum),
+        ];
+        for (part, sum, for_secret, in_secret) in parts {
+            if part == "setup" && facts.is_forming && values.start == ClusterStart::Form {
+                continue;
             }
-            _ => self.freeze("setup", &sums.setup).await,
-        }
-    }
-
-    async fn freeze(&self, part: &str, applied: &str) -> anyhow::Result<()> {
-        if self.release.freeze(part, applied).await? {
-            tracing::warn!(
-                config_map = format!("{}-initial-{part}", self.statefulset),
-                "the values below `cluster` did not form this cluster, so upgrades fail until you confirm them; the ConfigMap's description says how"
-            );
+            let applied = if !in_secret.is_empty() && in_secret == for_secret { sum } else { "" };
+            if self.release.freeze(part, applied).await? {
+                tracing::warn!(
+                    config_map = format!("{}-initial-{part}", self.statefulset),
+                    "the values below `cluster` did not form this cluster, so upgrades fail until you confirm them; the ConfigMap's description says how"
+                );
+            }
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::settings::with_settings;
 use crate::config::Config;
 use crate::node_dir::{NodeDir, SetupError};
+use futures::future::BoxFuture;
 use holdfast_barrier::{Environment as _, SystemEnvironment};
 use holdfast_bootstrap::{
     BootstrapKey, Claim, EndorsedCa, Folder, FormingStatus, KEY_FILE, NodeAddress, SetupAttempt,
@@ -27,6 +28,21 @@ const PROOF_AGE_MAX: Duration = Duration::from_secs(5);
 /// Applies the setup of a folder. It blocks.
 pub type ApplySetup = fn(&SetupAttempt<'_>) -> Result<(), String>;
 
+/// A step that uses the folder's content.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum FormingStep {
+    Initialize,
+    BeginSetup,
+    /// After it, the setup is not attempted again.
+    EndSetup,
+}
+
+/// For a folder that is a copy, which can be out of date.
+pub trait FormingGate: Send + Sync {
+    /// An error stops the step until the next attempt.
+    fn pass(&self, step: FormingStep) -> BoxFuture<'_, Result<(), String>>;
+}
+
 /// The flags of a node with a bootstrap folder.
 pub struct FounderOptions {
     pub address: NodeAddress,
@@ -38,6 +54,7 @@ pub struct FounderOptions {
     /// See [`crate::JoinOptions::api_authorities`].
     pub api_authorities: String,
     pub apply: ApplySetup,
+    pub gate: Option<Box<dyn FormingGate>>,
     /// Adapts what the node waits for to where it runs.
     pub reword: fn(String) -> String,
 }
@@ -134,6 +151,11 @@ impl Founder {
             progress: Mutex::default(),
             nonce: hex::encode(nonce),
         }))
+    }
+
+    pub(super) async fn pass(&self, step: FormingStep) -> Result<(), String> {
+        let Some(gate) = &self.options.gate else { return Ok(()) };
+        gate.pass(step).await
     }
 
     pub(super) fn record(&self) -> Record {

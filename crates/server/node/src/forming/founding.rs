@@ -3,7 +3,7 @@
 //! The steps return what the node waits for as their error.
 
 use super::backups::has_archive;
-use super::founder::{Founder, Guest, time_left};
+use super::founder::{FormingStep, Founder, Guest, time_left};
 use super::survey::{Survey, Surveyed};
 use super::waiting::repair;
 use crate::config::Config;
@@ -190,6 +190,8 @@ impl FoundingNode {
                 ));
             }
         }
+        let passed = self.founder.pass(FormingStep::Initialize).await;
+        passed.map_err(|why| failed("its initialization", why))?;
         let made = initialize_forming(core, &file.name, &file.holders, file.threshold).await;
         made.map_err(|why| failed("its initialization", why))?;
         self.has_keys_of_init = !core.barrier.has_seals();

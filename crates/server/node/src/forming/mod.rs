@@ -26,7 +26,7 @@ mod survey;
 mod waiting;
 mod waiting_api;
 
-pub use founder::{ApplySetup, Founder, FounderOptions};
+pub use founder::{ApplySetup, FormingGate, FormingStep, Founder, FounderOptions};
 pub(crate) use founder::{private_key, time_left};
 pub use settings::check_bootstrap_file;
 pub(crate) use settings::{future_config, with_settings};

@@ -1,7 +1,7 @@
 //! The leader applies the setup of its bootstrap folder, as a client of its own API.
 
 use super::backups::has_archive;
-use super::founder::Founder;
+use super::founder::{FormingStep, Founder};
 use crate::config::Config;
 use crate::start::listener_options;
 use holdfast_api::{Listener, ListenerOptions, Security};
@@ -29,8 +29,12 @@ pub(super) async fn attempt(
     let (core, own) = (service.core(), &founder.options.address);
     let failed = |why: &str| format!("the setup to succeed on {own}: {}", one_line(why));
     let (token, journal) = core.begin_setup().await.map_err(|why| failed(&why.to_string()))?;
-    let applied =
-        apply(founder, service, config, &token, journal).await.map_err(|why| failed(&why));
+    let applied = async {
+        founder.pass(FormingStep::BeginSetup).await?;
+        apply(founder, service, config, &token, journal).await?;
+        founder.pass(FormingStep::EndSetup).await
+    };
+    let applied = applied.await.map_err(|why| failed(&why));
     let ended = core.end_setup(&token, applied.as_ref().err().map(String::as_str)).await;
     applied.and(ended.map_err(|why| failed(&why.to_string())))
 }
