@@ -1,7 +1,6 @@
 //! The components for Kubernetes with a real API server, from the manifests in `cluster-config/kubernetes`. Each component runs
 //! with the rights that its manifest gives it.
 
-mod initial_values;
 mod pods;
 
 use crate::envoy::over_socket;

@@ -2,27 +2,28 @@
 
 #![expect(clippy::print_stderr, reason = "a failed write appears between the steps of the test")]
 
-use super::initial_values::{FROZEN, helm_refuses};
+mod initial_values;
+
 use holdfast_doubles::buckets::BucketDouble;
 use holdfast_doubles::certificates::acceptor;
 use holdfast_tests::{Http, PodBed, until};
+use initial_values::{FROZEN, helm_refuses};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-pub(super) const HELM: &str =
-    "helm upgrade --install holdfast $REPOSITORY/cluster-config/helm --timeout 4m";
-pub(super) const PRODUCTION: &str =
+const HELM: &str = "helm upgrade --install holdfast $REPOSITORY/cluster-config/helm --timeout 4m";
+const PRODUCTION: &str =
     "-f $REPOSITORY/tests/tests/system/kubernetes/production.yaml -f holders.yaml";
 const READY: &str = "kubectl get pods -l app.kubernetes.io/name=holdfast --no-headers | echo pods $(awk '{ print $2 }') end";
-pub(super) const SAVE_CA: &str =
+const SAVE_CA: &str =
     "kubectl get configmap holdfast-ca -o 'jsonpath={.data.ca\\.pem}' | tee ca.pem";
 const POD_IDS: &str = "kubectl get pods holdfast-{0,1,2} -o 'jsonpath={..metadata.uid}'";
 
 /// A namespace that enforces Pod Security, the key of a seal, and the key holders a, b and c.
-pub(super) async fn prepared(images: &[&str]) -> Option<PodBed> {
+async fn prepared(images: &[&str]) -> Option<PodBed> {
     let bed = PodBed::start(images).await?;
     bed.run(
         "kubectl create namespace holdfast; kubectl config set-context --current --namespace holdfast
@@ -40,7 +41,7 @@ async fn helm(bed: &PodBed, flags: &str) {
 }
 
 /// Waits until the pods are exactly these, with 1 for a ready one.
-pub(super) async fn await_pods(bed: &PodBed, states: &str) {
+async fn await_pods(bed: &PodBed, states: &str) {
     let expected: String = states.chars().map(|state| format!("{state}/1 ")).collect();
     bed.until(READY, &format!("pods {expected}end")).await;
 }
@@ -51,17 +52,17 @@ fn at(pod: usize) -> String {
     format!("holdfast --addr https://{ip}:8200 --tls-server-name localhost --ca-cert ca.pem")
 }
 
-pub(super) async fn await_log(bed: &PodBed, pod: usize, text: &str) {
+async fn await_log(bed: &PodBed, pod: usize, text: &str) {
     bed.until(&format!("kubectl logs holdfast-{pod}"), text).await;
 }
 
-pub(super) async fn approve(bed: &PodBed, pod: usize) {
+async fn approve(bed: &PodBed, pod: usize) {
     bed.run(&format!("for key in a b; do {} operator unseal --key $key --yes; done", at(pod)))
         .await;
 }
 
 /// Logs in as the guide does, for commands and for the client that it returns.
-pub(super) async fn administrator(bed: &PodBed) -> Http {
+async fn administrator(bed: &PodBed) -> Http {
     let ca = bed.run(SAVE_CA).await;
     let login = "login --method kubernetes role=holdfast-admin jwt=-";
     let token = "kubectl create token holdfast-admin --audience holdfast-admin";
@@ -341,7 +342,7 @@ async fn release_of_the_last_chart_upgrades_in_place() {
     assert_eq!(images, [concat!("holdfast:", env!("CARGO_PKG_VERSION")); 3].join(" "));
 
     // After the commands of the guide, its pods join by login too.
-    let guide = include_str!("../../../../docs/guides/kubernetes.md");
+    let guide = include_str!("../../../../../docs/guides/kubernetes.md");
     let block =
         guide.split("```sh\n").find(|block| block.contains("policy write holdfast-node")).unwrap();
     let commands = block.split("```").next().unwrap();

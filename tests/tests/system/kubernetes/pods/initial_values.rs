@@ -1,8 +1,6 @@
 //! The values below `cluster` apply only once. No tool may report that it has changed them for a cluster that exists.
 
-use super::pods::{
-    HELM, PRODUCTION, SAVE_CA, administrator, approve, await_log, await_pods, prepared,
-};
+use super::{HELM, PRODUCTION, SAVE_CA, administrator, approve, await_log, await_pods, prepared};
 use holdfast_tests::PodBed;
 
 const ONE_NODE: &str = "-f $REPOSITORY/cluster-config/helm/values-one-machine.yaml";
