@@ -230,7 +230,12 @@ async fn pod_that_the_cluster_needs_keeps_voting() {
     assert_written(&admin, written).await;
     // A sealed cluster needs none of its pods, and stays sealed.
     admin.post("sys/seal", json!({})).await.expect(204);
-    bed.run("timeout 40 kubectl delete pod --all").await;
+    // kubectl's own wait can mistake a new pod for the deleted one with its name.
+    bed.run(
+        "kubectl delete pod --all --wait=false
+        timeout 40 sh -c 'until [ \"$(kubectl get pods -o jsonpath=end{..deletionTimestamp})\" = end ]; do :; done'",
+    )
+    .await;
     await_log(&bed, 0, "it is sealed; key holders run").await;
     bed.run("kubectl scale statefulset holdfast --replicas 0; kubectl delete pvc --all").await;
     bed.run("kubectl scale statefulset holdfast --replicas 4").await;
