@@ -17,8 +17,8 @@ image:
   # need their own.
   pullSecrets: []
 
-# The cluster that the nodes form. These values apply only once, so an upgrade that changes its holders, name, setup or backup
-# fails until you confirm it.
+# The cluster that the nodes form. These values apply only once, so an upgrade that changes any but `setupVariables`,
+# `restore` and `backup.skip` fails until you confirm it.
 # Without `holders` or `restore`, you initialize the first node and invite the others yourself.
 cluster:
   # The key holders' public keys, from `holdfast ceremony enroll`:
