@@ -227,7 +227,9 @@ async fn emptied_first_node_creates_no_second_cluster() {
         .await;
     holdfast_tests::eventually("its seal", async || {
         let pending = site.machines[0].http().get("sys/ceremonies").await;
+        // The leader reports it, but this node delivers the shares.
         pending.body["pending"][0]["sealed_nodes"] == json!([4])
+            && site.machines[0].log().contains("connected to peer peer=4")
     })
     .await;
     site.approve().await;

@@ -113,10 +113,20 @@ impl Attempt {
 
 /// How long unsealing waits to learn of a manual seal that this node has not applied yet.
 pub(crate) const CATCH_UP: Duration = Duration::from_secs(2);
-/// How long the last share waits for nodes that cannot be reached. Nodes dial each other again within a second.
+/// How long a share that would be lost waits for nodes that cannot be reached. Nodes dial each other again within a second.
 const CONNECT_TIME: Duration = Duration::from_millis(1500);
 /// Pause between two attempts to reach them.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);
+
+/// A node that does not answer counts as sealed.
+fn has_sealed_node(nodes: &[NodeSeal]) -> bool {
+    !nodes.iter().all(|node| node.state.as_ref().is_ok_and(|it| !it.sealed))
+}
+
+fn is_undelivered(nodes: &[NodeSeal]) -> bool {
+    let has_received = |node: &NodeSeal| node.state.as_ref().is_ok_and(|it| it.has_received);
+    !nodes.iter().any(has_received) && nodes.iter().any(|node| node.state.is_err())
+}
 
 impl Barrier {
     /// Accepts one share in hexadecimal or base64 from an address, sends it to the other nodes, and unseals this node
@@ -149,7 +159,7 @@ impl Barrier {
         // Other nodes may lack it, so it is passed on all the same.
         let repeated = self.attempt.lock().collected.contains(&share);
         let mut given = self.collect(vec![share], self.own_origin(from))?;
-        let (opened, mut nodes) =
+        let (opened, nodes) =
             tokio::join!(self.open_if_complete(), self.distribute(&given, Change::Add));
         opened?;
         // Others may have had shares that were missing here.
@@ -158,24 +168,23 @@ impl Barrier {
             given.shares = all;
             self.open_if_complete().await?;
         }
-        if was_sealed && !self.is_sealed() {
-            nodes = self.reach_sealed_nodes(&given, nodes).await;
-        }
+        let is_missed = if was_sealed { has_sealed_node } else { is_undelivered };
+        let nodes = self.resend_shares(&given, nodes, is_missed).await;
         let mut status = self.seal_status()?;
-        let has_received = |node: &NodeSeal| node.state.as_ref().is_ok_and(|it| it.has_received);
-        status.undelivered = !was_sealed
-            && !nodes.iter().any(has_received)
-            && nodes.iter().any(|node| node.state.is_err());
+        status.undelivered = !was_sealed && is_undelivered(&nodes);
         (status.nodes, status.repeated) = (nodes, repeated);
         Ok(status)
     }
 
-    /// Passes the shares that have unsealed this node on to nodes that are still sealed and may be connecting just now. Later,
-    /// nobody has these shares any more.
-    async fn reach_sealed_nodes(&self, given: &Given, mut nodes: Vec<NodeSeal>) -> Vec<NodeSeal> {
-        let is_unsealed = |node: &NodeSeal| matches!(&node.state, Ok(state) if !state.sealed);
+    /// An unsealed node keeps no shares, so it sends them again to nodes that may be connecting just now.
+    async fn resend_shares(
+        &self,
+        given: &Given,
+        mut nodes: Vec<NodeSeal>,
+        is_missed: fn(&[NodeSeal]) -> bool,
+    ) -> Vec<NodeSeal> {
         let until = Instant::now() + CONNECT_TIME;
-        while !nodes.iter().all(is_unsealed) && !self.is_sealed() && Instant::now() < until {
+        while is_missed(&nodes) && !self.is_sealed() && Instant::now() < until {
             tokio::time::sleep(CONNECT_PAUSE).await;
             nodes = self.distribute(given, Change::Add).await;
         }

@@ -136,6 +136,21 @@ async fn node_that_connects_during_the_unsealing_gets_shares() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn share_for_an_unsealed_node_waits_for_one_that_connects() {
+    let cluster = Cluster::sealed(3).await;
+    cluster.unseal().await;
+    let restarted = cluster.restart(3);
+    cluster.replica.set_connected(3, false);
+    assert!(cluster.submit(1, 0).await.undelivered);
+
+    let mut submitted = std::pin::pin!(cluster.submit(1, 0));
+    assert!(tokio::time::timeout(ONCE, &mut submitted).await.is_err());
+    cluster.replica.set_connected(3, true);
+    assert!(!submitted.await.undelivered);
+    assert_eq!(restarted.seal_status().unwrap().progress, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn node_that_was_away_during_the_unsealing_asks_peers() {
     let cluster = Cluster::sealed(3).await;
     cluster.unseal().await;
