@@ -201,3 +201,24 @@ impl NodePod {
         std::future::pending().await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folder_is_from_the_values_that_it_was_written_from() {
+        let values = |name: &str| {
+            let bootstrap = format!(
+                "[bootstrap]\nname = '{name}'\npublic_key = ''\nexpires = '2200-01-01T00:00:00Z'\nrestore = true\n[[bootstrap.node]]\naddress = 'a.test'"
+            );
+            let values = serde_json::json!({ "bootstrap": bootstrap, "setup": {}, "replicas": 1, "start": "restore", "apiCa": "", "caConfigMaps": [] });
+            serde_json::from_value::<ChartValues>(values).unwrap()
+        };
+        let key = BootstrapKey::generate().unwrap().public().to_string();
+        let file = bootstrap_file(&values("first"), key).unwrap();
+        let folder = Folder::parse(Path::new(PodFolder::PATH), file).unwrap();
+        assert!(PodFolder::is_from(&folder, &values("first")).unwrap());
+        assert!(!PodFolder::is_from(&folder, &values("later")).unwrap());
+    }
+}

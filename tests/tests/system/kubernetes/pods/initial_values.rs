@@ -1,7 +1,12 @@
 //! The values below `cluster` apply only once. No tool may report that it has changed them for a cluster that exists.
 
-use super::{HELM, PRODUCTION, SAVE_CA, administrator, approve, await_log, await_pods, prepared};
-use holdfast_tests::PodBed;
+use super::{
+    HELM, PRODUCTION, SAVE_CA, administrator, approve, await_log, await_pods, await_sealed,
+    backup_flags, prepared,
+};
+use holdfast_doubles::buckets::{BucketDouble, BucketRequest};
+use holdfast_tests::{PodBed, until};
+use std::time::Duration;
 
 const ONE_NODE: &str = "-f $REPOSITORY/cluster-config/helm/values-one-machine.yaml";
 pub(super) const FROZEN: &str =
@@ -50,6 +55,13 @@ async fn confirmation_allows_only_the_values_that_it_names() {
     all_refuse(&bed, &with("cluster.adminServiceAccount=false"), "setup").await;
     all_refuse(&bed, &with("'cluster.setup.app\\.hcl='"), "setup").await;
 
+    // Helm either removes the entry, which is refused, or puts it back before the chart sees it.
+    let reused = bed.attempt(&format!("{HELM} --reuse-values --set cluster.holders.c=null")).await;
+    match reused {
+        Ok(notes) => assert!(notes.contains("key holders in the values: a, b, c"), "{notes}"),
+        Err(refusal) => assert!(refusal.contains("holdfast-initial-holders"), "{refusal}"),
+    }
+
     let renamed = upgrade(&bed, &with("name=other")).await.unwrap_err();
     assert!(renamed.contains("Set name=holdfast"), "{renamed}");
 
@@ -81,29 +93,54 @@ async fn confirmation_allows_only_the_values_that_it_names() {
 }
 
 #[tokio::test]
-async fn cluster_forms_from_the_last_values_while_its_pod_has_older_ones() {
+async fn cluster_forms_from_the_last_values_while_its_pods_have_older_ones() {
     let Some(bed) = prepared(&[]).await else { return };
-    let first = format!("{ONE_NODE} --set-json 'server.seals=[]'");
+    let bucket = BucketDouble::s3().await;
+    let first = backup_flags(&bed, &bucket).await;
+    // The setup waits for as long as no listing has its backup.
+    let is_listing = |request: &BucketRequest| request.name.is_empty();
+    let empty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
+    bucket.state().fault = Some(Box::new(move |it| is_listing(it).then(|| (200, empty.into()))));
+    let await_setup = async || {
+        bucket.state().requests.clear();
+        until("the setup to wait", Duration::from_secs(60), || async {
+            let count = bucket.state().requests.iter().filter(|it| is_listing(it)).count();
+            (count > 12).then_some(()).ok_or(count)
+        })
+        .await;
+    };
     bed.run("kubectl cordon node").await;
     upgrade(&bed, &first).await.unwrap();
-    // What the pod sees of an upgrade that has changed the holders.
+    // What the pods see of an upgrade that has changed the holders.
     bed.run(
         r#"kubectl patch configmap holdfast-initial-holders -p '{"data": {"checksum": "newer"}}'; kubectl uncordon node"#,
     )
     .await;
     await_log(&bed, 0, "the values of the last upgrade").await;
     assert!(!bed.run("kubectl logs holdfast-0").await.contains("initialized the cluster"));
-    upgrade(&bed, &format!("{first} --force-conflicts")).await.unwrap();
+    let renamed = format!("{first} --set cluster.displayName=renamed");
+    upgrade(&bed, &format!("{renamed} --force-conflicts")).await.unwrap();
     await_log(&bed, 0, "the key holders to unseal the cluster:").await;
-    all_refuse(&bed, &format!("{first} --set cluster.threshold=3"), "holders").await;
+    all_refuse(&bed, &first, "holders").await;
 
+    // The leader changes during the setup, and so do the values during the attempt of the next one.
     bed.until(SAVE_CA, "CERTIFICATE").await;
-    let last = format!("{first} --set 'cluster.setup.app\\.hcl='");
-    upgrade(&bed, &last).await.unwrap();
     approve(&bed, 0).await;
-    upgrade(&bed, &format!("{last} --wait")).await.unwrap();
-    administrator(&bed).await.get("auth/kubernetes/role/app").await.expect(404);
-    all_refuse(&bed, &first, "setup").await;
+    await_setup().await;
+    bed.run("kubectl delete pod holdfast-0 --wait=false").await;
+    await_sealed(&bed, 0).await;
+    approve(&bed, 0).await;
+    await_setup().await;
+    let last = format!("{renamed} --set 'cluster.setup.app\\.hcl='");
+    upgrade(&bed, &last).await.unwrap();
+    bucket.state().fault = None;
+
+    await_pods(&bed, "111").await;
+    let admin = administrator(&bed).await;
+    admin.get("auth/kubernetes/role/app").await.expect(404);
+    assert_eq!(admin.get("sys/seal-status").await.body["cluster_name"], "renamed");
+    upgrade(&bed, &last).await.unwrap();
+    all_refuse(&bed, &renamed, "setup").await;
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ const PRODUCTION: &str =
 const READY: &str = "kubectl get pods -l app.kubernetes.io/name=holdfast --no-headers | echo pods $(awk '{ print $2 }') end";
 const SAVE_CA: &str =
     "kubectl get configmap holdfast-ca -o 'jsonpath={.data.ca\\.pem}' | tee ca.pem";
+const BACKUP_URL: &str = "s3://backups/holdfast";
 const POD_IDS: &str = "kubectl get pods holdfast-{0,1,2} -o 'jsonpath={..metadata.uid}'";
 
 /// A namespace that enforces Pod Security, the key of a seal, and the key holders a, b and c.
@@ -54,6 +55,11 @@ fn at(pod: usize) -> String {
 
 async fn await_log(bed: &PodBed, pod: usize, text: &str) {
     bed.until(&format!("kubectl logs holdfast-{pod}"), text).await;
+}
+
+async fn await_sealed(bed: &PodBed, pod: usize) {
+    let status = format!("{} read sys/seal-status --json | tr -d ' '", at(pod));
+    bed.until(&status, "\"sealed\":true").await;
 }
 
 async fn approve(bed: &PodBed, pod: usize) {
@@ -358,8 +364,8 @@ async fn release_of_the_last_chart_upgrades_in_place() {
     assert_written(&admin, writer.finish().await).await;
 }
 
-/// Lets the pods reach a server on loopback, over TLS. Returns its URL for them.
-async fn offer_to_pods(bed: &PodBed, url: &str) -> String {
+/// Lets the pods reach a bucket on loopback, over TLS. Returns the flags for a release with that backup, and without a seal.
+async fn backup_flags(bed: &PodBed, bucket: &BucketDouble) -> String {
     let own = rcgen::generate_simple_self_signed(["10.244.0.1".to_owned()]).unwrap();
     let tls = acceptor(&own.cert, &own.signing_key);
     bed.run(&format!(
@@ -368,7 +374,7 @@ async fn offer_to_pods(bed: &PodBed, url: &str) -> String {
     ))
     .await;
     let listener = TcpListener::bind("10.244.0.1:0").await.unwrap();
-    let (offered, target) = (listener.local_addr().unwrap(), url.replace("http://", ""));
+    let (offered, target) = (listener.local_addr().unwrap(), bucket.url.replace("http://", ""));
     tokio::spawn(async move {
         while let Ok((pod, _)) = listener.accept().await {
             let (pod, mut server) = (tls.accept(pod), TcpStream::connect(&target).await.unwrap());
@@ -377,17 +383,16 @@ async fn offer_to_pods(bed: &PodBed, url: &str) -> String {
             });
         }
     });
-    format!("https://{offered}")
+    format!(
+        "-f $REPOSITORY/tests/tests/system/kubernetes/bucket.yaml --set cluster.backup.url={BACKUP_URL},cluster.backup.endpoint=https://{offered}"
+    )
 }
 
 #[tokio::test]
 async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
     let Some(bed) = prepared(&[]).await else { return };
     let bucket = BucketDouble::s3().await;
-    let (url, endpoint) = ("s3://backups/holdfast", offer_to_pods(&bed, &bucket.url).await);
-    let flags = format!(
-        "-f $REPOSITORY/tests/tests/system/kubernetes/bucket.yaml --set cluster.backup.url={url},cluster.backup.endpoint={endpoint}"
-    );
+    let flags = backup_flags(&bed, &bucket).await;
     helm(&bed, &flags).await;
     await_log(&bed, 0, "the key holders to unseal the cluster:").await;
     bed.run(SAVE_CA).await;
@@ -398,11 +403,7 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
 
     helm(&bed, &format!("{flags} --set server.podLabels.revision=b")).await;
     for (pod, states) in [(2, "110"), (1, "101"), (0, "011")] {
-        bed.until(
-            &format!("{} read sys/seal-status --json | tr -d ' '", at(pod)),
-            "\"sealed\":true",
-        )
-        .await;
+        await_sealed(&bed, pod).await;
         await_pods(&bed, states).await;
         assert!(evict(&bed, (pod + 1) % 3).await.unwrap_err().contains("disruption budget"));
         approve(&bed, pod).await;
@@ -431,7 +432,7 @@ async fn key_holders_roll_a_release_and_restore_it_into_a_new_one() {
     await_log(&bed, 0, "snapshot restore --bootstrap-key").await;
     bed.run(&format!(
         "{SAVE_CA}; kubectl get secret holdfast-state -o 'jsonpath={{.data.bootstrap\\.key}}' | base64 -d > bootstrap.key
-        AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=key {} operator snapshot restore {url}/ --at latest --endpoint {} --bootstrap-key bootstrap.key --yes",
+        AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=key {} operator snapshot restore {BACKUP_URL}/ --at latest --endpoint {} --bootstrap-key bootstrap.key --yes",
         at(0),
         bucket.url
     ))
