@@ -267,13 +267,16 @@ async fn killed_leader_is_unsealed_after_restart() {
     let victim = u64::try_from(leader).unwrap();
     cluster.node(leader).kill();
     let killed_ns = recorder.now_ns();
-    reached("a write after the kill", &work, &recorder, |_, counts| {
-        counts.last_write_ns > killed_ns
+    let is_down =
+        || sampler.latest().iter().any(|it| it.node == victim && it.state == NodeState::Down);
+    // A write alone proves no election: its answer may have been on the way.
+    reached("a new leader and a write", &work, &recorder, |_, counts| {
+        is_down() && sampler.leader().is_some() && counts.last_write_ns > killed_ns
     })
     .await;
     start_counts.increment(victim);
     cluster.node(leader).start();
-    reached("an unseal", &work, &recorder, |stats, _| stats.unseals > 0).await;
+    reached("an unseal", &work, &recorder, |stats, _| stats.unseals > 0 && !is_down()).await;
     let (operations, _) = finish(work, &recorder).await;
     let samples = sampler.stop().await;
     let refused = |one: &Operation| {
