@@ -30,3 +30,8 @@ pub mod envoy {
 pub mod dbplugin {
     include!("generated/dbplugin.v5.rs");
 }
+
+/// The messages of Vault's secrets and auth plugins.
+pub mod backendplugin {
+    include!("generated/backendplugin.rs");
+}

@@ -33,7 +33,9 @@ fn contents(folder: &Path) -> std::io::Result<BTreeMap<OsString, Vec<u8>>> {
 fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     let root = Path::new(ROOT);
     let mut files = Vec::new();
-    for folder in ["dbplugin", "envoy", "holdfast/peer/v1", "holdfast/v1", "secrets_store"] {
+    for folder in
+        ["backendplugin", "dbplugin", "envoy", "holdfast/peer/v1", "holdfast/v1", "secrets_store"]
+    {
         collect(&root.join(folder), &mut files)?;
     }
     files.sort();
@@ -47,6 +49,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .out_dir(out)
         .bytes(".holdfast.peer.v1")
+        .btree_map(".backendplugin")
         .build_transport(false)
         // They contain secrets.
         .skip_debug([
@@ -57,6 +60,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
             ".v1alpha1.MountResponse",
             ".envoy.service.secret.v3",
             ".dbplugin.v5",
+            ".backendplugin",
         ])
         .compile_fds(descriptors)?;
     Ok(())
