@@ -4,6 +4,7 @@
 
 use crate::hardening::{DeathSignal, parent_death_signal};
 use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::{CommandExt, parent_id};
 use std::process::Command;
 
@@ -30,6 +31,22 @@ pub fn confine_child(command: &mut Command) -> io::Result<()> {
     // SAFETY: the closure only makes system calls. It neither allocates nor takes a lock.
     unsafe { command.pre_exec(prepare) };
     Ok(())
+}
+
+/// Makes the command's process enforce a Landlock ruleset. A thread that restricted itself instead
+/// would share its domain with the child, which Landlock would then allow to trace it.
+pub fn sandbox_child(command: &mut Command, ruleset: OwnedFd) {
+    let restrict = move || -> io::Result<()> {
+        let (on, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+        // SAFETY: both calls take numbers, and the closure owns the descriptor.
+        let is_enforced = unsafe {
+            libc::prctl(libc::PR_SET_NO_NEW_PRIVS, on, unused, unused, unused) == 0
+                && libc::syscall(libc::SYS_landlock_restrict_self, ruleset.as_raw_fd(), 0) == 0
+        };
+        if is_enforced { Ok(()) } else { Err(io::Error::last_os_error()) }
+    };
+    // SAFETY: the closure only makes system calls. It neither allocates nor takes a lock.
+    unsafe { command.pre_exec(restrict) };
 }
 
 /// Marks all descriptors, or before Linux 5.11 those that were `open` just before the fork. They

@@ -47,7 +47,7 @@ use portable::{explicit_bzero, map_run};
 use {libc::explicit_bzero, pages::map_run};
 
 #[cfg(target_os = "linux")]
-pub use child::confine_child;
+pub use child::{confine_child, sandbox_child};
 #[cfg(target_os = "linux")]
 pub use hardening::{
     DeathSignal, harden_launcher, harden_process, keep_new_files_private, parent_death_signal,
