@@ -24,11 +24,14 @@ pub enum Channel {
     Forward,
     /// Small messages about snapshots, sent last. The snapshot itself goes through [`Transport::open_stream`].
     Snapshot,
+    /// Calls of the plugins on the leader, which can take long. Since format 23.
+    Plugin,
 }
 
 impl Channel {
     /// Every channel, most urgent first.
-    pub const ALL: [Self; 4] = [Self::Heartbeat, Self::Log, Self::Forward, Self::Snapshot];
+    pub const ALL: [Self; 5] =
+        [Self::Heartbeat, Self::Log, Self::Forward, Self::Plugin, Self::Snapshot];
 }
 
 /// Why a call has no answer.

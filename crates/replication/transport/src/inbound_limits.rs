@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) struct InboundLimits {
     calls: [Arc<Semaphore>; Channel::ALL.len()],
     bytes: Arc<Semaphore>,
+    plugin_bytes: Arc<Semaphore>,
     streams: Arc<Semaphore>,
 }
 
@@ -25,21 +26,20 @@ impl InboundLimits {
     pub(crate) fn new(settings: &Settings) -> Self {
         let limit = |count: usize| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)));
         Self {
-            calls: std::array::from_fn(|_| limit(settings.inbound_calls_max)),
+            calls: std::array::from_fn(|channel| match channel == Channel::Plugin as usize {
+                true => limit(settings.inbound_plugin_calls_max),
+                false => limit(settings.inbound_calls_max),
+            }),
             bytes: limit(settings.inbound_bytes_max),
+            plugin_bytes: limit(settings.inbound_bytes_max),
             streams: limit(settings.inbound_streams_max),
         }
     }
 
     /// Admits one message of `size` bytes.
     pub(crate) fn message(&self, channel: Channel, size: usize) -> Result<MessagePermit, Refused> {
-        let calls = match channel {
-            Channel::Heartbeat => &self.calls[0],
-            Channel::Log => &self.calls[1],
-            Channel::Forward => &self.calls[2],
-            Channel::Snapshot => &self.calls[3],
-        };
-        let call = calls
+        let bytes = if channel == Channel::Plugin { &self.plugin_bytes } else { &self.bytes };
+        let call = self.calls[channel as usize]
             .clone()
             .try_acquire_owned()
             .map_err(|_| Refused::new("too many messages from this node are in progress"))?;
@@ -47,7 +47,7 @@ impl InboundLimits {
             None
         } else {
             let size = u32::try_from(size).map_err(|_| Refused::new("the message is too large"))?;
-            let permit = self.bytes.clone().try_acquire_many_owned(size);
+            let permit = bytes.clone().try_acquire_many_owned(size);
             Some(permit.map_err(|_| Refused::new("messages from this node use too much memory"))?)
         };
         Ok(MessagePermit { _call: call, _bytes: bytes })
@@ -79,6 +79,8 @@ mod tests {
         let second = limits.message(Channel::Log, 10).ok().unwrap();
         assert!(limits.message(Channel::Log, 10).is_err(), "calls");
         assert!(limits.message(Channel::Heartbeat, 10).is_ok());
+        let hanging = [90_000, 10, 10].map(|size| limits.message(Channel::Plugin, size));
+        assert!(hanging.iter().all(Result::is_ok));
         drop((first, second));
         assert!(limits.message(Channel::Log, 90_000).is_ok());
 

@@ -29,8 +29,12 @@ pub struct Settings {
     pub drain: Duration,
     /// Most messages of one peer on one channel handled at the same time. More are refused.
     pub inbound_calls_max: usize,
+    /// The same for [`crate::Channel::Plugin`]. It exceeds the number of requests that wait on a node by default, so
+    /// plugins that hang leave room for the others.
+    pub inbound_plugin_calls_max: usize,
     /// Most bytes of one peer's messages held at the same time. More are refused. Messages up to
-    /// [`Self::SMALL_MESSAGE_BYTES`] are not counted, so that large messages cannot block heartbeats.
+    /// [`Self::SMALL_MESSAGE_BYTES`] are not counted, so that large messages cannot block heartbeats. Calls of
+    /// plugins have a second such limit.
     pub inbound_bytes_max: usize,
     /// Most framed streams of one peer at the same time. More are refused.
     pub inbound_streams_max: usize,
@@ -54,6 +58,7 @@ impl Default for Settings {
             stream_stall: Duration::from_secs(10),
             drain: Duration::from_secs(5),
             inbound_calls_max: 512,
+            inbound_plugin_calls_max: 3072,
             inbound_bytes_max: 128 * 1024 * 1024,
             inbound_streams_max: 4,
         }

@@ -8,7 +8,7 @@
 //! ```text
 //! kind       bytes                                              answer
 //! greeting   0x00, boot id (8)                                  boot id (8)
-//! message    channel (1–4), deadline ms (4), size (4), body     status (1), size (4), body
+//! message    channel (1–4, 6), deadline ms (4), size (4), body  status (1), size (4), body
 //! frames     0x05, then any number of: size (4), body           the same, without the first byte
 //! ```
 //!
@@ -50,6 +50,7 @@ impl Kind {
             Self::Message(Channel::Forward) => 3,
             Self::Message(Channel::Snapshot) => 4,
             Self::Frames => 5,
+            Self::Message(Channel::Plugin) => 6,
         }
     }
 
@@ -61,6 +62,7 @@ impl Kind {
             3 => Self::Message(Channel::Forward),
             4 => Self::Message(Channel::Snapshot),
             5 => Self::Frames,
+            6 => Self::Message(Channel::Plugin),
             _ => return None,
         })
     }

@@ -15,6 +15,7 @@ pub(super) fn priority(channel: Channel) -> i32 {
     match channel {
         Channel::Heartbeat => 10,
         Channel::Log | Channel::Forward => 0,
+        Channel::Plugin => -5,
         Channel::Snapshot => -10,
     }
 }

@@ -20,7 +20,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Maximum number of open QUIC streams per peer connection. It suffices for the default limit of
 /// calls on every channel.
-const STREAMS_MAX: u32 = 2048;
+const STREAMS_MAX: u32 = 5120;
 /// Unacknowledged bytes of one stream: a frame of the largest size. Allows more than 1 Gbit/s at a round trip of 100
 /// ms.
 const STREAM_WINDOW: u32 = 16 * 1024 * 1024;
