@@ -241,6 +241,7 @@ pub(crate) fn own_view(view: OwnView) -> pb::OwnView {
         staleness_ms: view.staleness_ms,
         clock_wrong: view.clock_wrong,
         audit_failing: view.audit_failing,
+        lacks_plugin: view.lacks_plugin,
     }
 }
 
@@ -250,6 +251,7 @@ pub(crate) fn to_own_view(view: &pb::OwnView) -> OwnView {
         staleness_ms: view.staleness_ms,
         clock_wrong: view.clock_wrong,
         audit_failing: view.audit_failing,
+        lacks_plugin: view.lacks_plugin,
     }
 }
 

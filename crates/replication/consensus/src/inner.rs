@@ -142,6 +142,8 @@ pub(crate) enum Warning {
     Removed,
     /// This node refuses requests, because it cannot audit them.
     Audit,
+    /// This node could not run the plugin of a mount.
+    Plugin,
 }
 
 impl Warning {
@@ -159,6 +161,7 @@ impl Warning {
             Self::CopiedKey => "copied_key",
             Self::Removed => "removed",
             Self::Audit => "audit",
+            Self::Plugin => "plugin",
         }
     }
 
@@ -175,6 +178,7 @@ impl Warning {
             Self::CopiedKey => "node certificate is used by two nodes",
             Self::Removed => "this node was removed from the cluster",
             Self::Audit => "requests are refused until an audit device works",
+            Self::Plugin => "this node cannot run the plugin of a mount",
         }
     }
 
@@ -191,6 +195,7 @@ impl Warning {
             Self::CopiedKey => "node with a copied certificate was removed",
             Self::Removed => "peers accept this node again",
             Self::Audit => "requests are no longer refused for lack of an audit device",
+            Self::Plugin => "this node can run the plugins of all mounts",
         }
     }
 }

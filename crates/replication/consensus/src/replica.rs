@@ -11,8 +11,9 @@ use crate::timing::millis;
 use crate::{cluster_time, lease, propose, read_index, recovery, status, step_down};
 use holdfast_machine::{
     AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, DiskTimes, KeyHash, MemberChangeError,
-    Outcome, PeerHandler, Priority, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica,
-    ReplicaStatus, Reservation, StorageFault, StoredBytes, Unavailable, View, WallReading,
+    Outcome, PeerCallError, PeerHandler, Priority, ProposeError, ReadLeaseStatus, ReadSet,
+    RecoveryPlan, Replica, ReplicaStatus, Reservation, StorageFault, StoredBytes, Unavailable,
+    View, WallReading,
 };
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
@@ -202,6 +203,10 @@ impl Replica for Consensus {
         self.inner.set_warning(Warning::Audit, details);
     }
 
+    fn set_lacking_plugin(&self, why: Option<String>) {
+        self.inner.set_warning(Warning::Plugin, why);
+    }
+
     fn set_unsealed(&self, unsealed: bool) {
         self.inner.unsealed.store(unsealed, Ordering::Relaxed);
     }
@@ -285,6 +290,28 @@ impl Replica for Consensus {
                 Err(why) => Err(Unavailable::Stopped(why.to_string())),
             }
         })
+    }
+
+    fn ask_plugin_host(
+        &self,
+        to: NodeId,
+        message: Vec<u8>,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, PeerCallError>> {
+        Box::pin(async move {
+            let body = pb::request::Body::Barrier(pb::BarrierMessage { message: message.into() });
+            match self.inner.link.call(to.0, Channel::Plugin, body, deadline).await {
+                Ok(pb::response::Body::Barrier(answer)) => Ok(answer.message.into()),
+                Ok(_) => Err(PeerCallError::Unknown(malformed().to_string())),
+                Err(crate::link::LinkError::Unknown(why)) => Err(PeerCallError::Unknown(why)),
+                Err(why) => Err(PeerCallError::NotDone(why.to_string())),
+            }
+        })
+    }
+
+    fn node_and_leader(&self) -> (NodeId, Option<NodeId>) {
+        let leader = self.inner.raft().ok().and_then(|raft| crate::inner::leadership(&raft).leader);
+        (NodeId(self.inner.node()), leader.map(NodeId))
     }
 
     fn plan_recovery(&self) -> Result<RecoveryPlan, String> {

@@ -196,6 +196,7 @@ fn measured(inner: &Inner, id: u64) -> MemberStatus {
 pub(crate) fn own_view(inner: &Inner) -> OwnView {
     let clock_wrong = inner.clock_check.lock().is_wrong;
     let audit_failing = inner.warnings.lock().contains_key(&Warning::Audit);
+    let lacks_plugin = inner.warnings.lock().contains_key(&Warning::Plugin);
     // A follower can apply entries that its own disk has not stored.
     let stored = staleness(inner).map(|age| age.max(disk_stall::own_delay(inner)));
     OwnView {
@@ -203,6 +204,7 @@ pub(crate) fn own_view(inner: &Inner) -> OwnView {
         staleness_ms: inner.raft().ok().and(stored).map(millis),
         clock_wrong,
         audit_failing,
+        lacks_plugin,
     }
 }
 

@@ -47,8 +47,8 @@ pub use read_lease::{ReadLeaseStatus, ReadSet};
 pub use recovery::{RecoveryMember, RecoveryPlan};
 pub use replica::{
     AppliedLog, BoxFuture, DigestChecks, MemberChange, MemberChangeError, MemberStatus, NewMember,
-    OwnView, PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault,
-    StoredBytes, Unavailable, View, WallReading,
+    OwnView, PeerCallError, PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role,
+    StorageFault, StoredBytes, Unavailable, View, WallReading,
 };
 pub use revision::{REVISION, is_revised};
 pub use row::{Row, Space, SystemKey};

@@ -205,6 +205,8 @@ pub struct OwnView {
     pub clock_wrong: bool,
     /// See [`Replica::set_audit_failing`].
     pub audit_failing: bool,
+    /// See [`Replica::set_lacking_plugin`].
+    pub lacks_plugin: bool,
 }
 
 /// The cluster as this node sees it.
@@ -308,6 +310,17 @@ pub struct AppliedLog {
     pub upto: u64,
     /// The latest timestamp of its entries; 0 if they have none.
     pub time_ms: u64,
+}
+
+/// Why a call to another member has no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerCallError {
+    /// The member did not act on it, and never will.
+    #[error("{0}")]
+    NotDone(String),
+    /// The member may have acted on it.
+    #[error("{0}")]
+    Unknown(String),
 }
 
 /// Answers messages that other members send with [`Replica::ask_peer`].
@@ -439,6 +452,9 @@ pub trait Replica: Send + Sync {
     /// Reports whether this node refuses requests because it cannot audit them.
     fn set_audit_failing(&self, _is_failing: bool) {}
 
+    /// Reports why this node could not run the plugin of a mount, if it could not.
+    fn set_lacking_plugin(&self, _why: Option<String>) {}
+
     /// Makes the leader, on whichever node, transfer leadership to `to` or to the most caught-up voter. Succeeds at
     /// once if `to` already leads.
     fn step_down(
@@ -467,6 +483,23 @@ pub trait Replica: Send + Sync {
     ) -> BoxFuture<'_, Result<Vec<u8>, Unavailable>> {
         let alone = Unavailable::Stopped("it has no peers".to_owned());
         Box::pin(std::future::ready(Err(alone)))
+    }
+
+    /// Like [`Replica::ask_peer`], for calls of plugins. They can hang, so they share no limit with other messages.
+    fn ask_plugin_host(
+        &self,
+        to: NodeId,
+        message: Vec<u8>,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, PeerCallError>> {
+        let asked = self.ask_peer(to, message, deadline);
+        Box::pin(async { asked.await.map_err(|why| PeerCallError::Unknown(why.to_string())) })
+    }
+
+    /// The ID of this node, and that of the leader that it knows. Cheaper than [`Replica::status`].
+    fn node_and_leader(&self) -> (NodeId, Option<NodeId>) {
+        let status = self.status();
+        (status.node, status.leader)
     }
 
     /// How this node would form a new cluster of the nodes that are left.

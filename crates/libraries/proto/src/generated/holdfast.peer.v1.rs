@@ -594,6 +594,8 @@ pub struct OwnView {
     pub clock_wrong: bool,
     #[prost(bool, tag = "4")]
     pub audit_failing: bool,
+    #[prost(bool, tag = "5")]
+    pub lacks_plugin: bool,
 }
 /// Nested message and enum types in `OwnView`.
 pub mod own_view {

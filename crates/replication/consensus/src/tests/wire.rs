@@ -128,6 +128,7 @@ fn lease_responses() -> [(&'static str, Answer); 3] {
                     staleness_ms: Some(7),
                     clock_wrong: true,
                     audit_failing: true,
+                    lacks_plugin: false,
                 }),
                 ..pb::PingResponse::default()
             }),
