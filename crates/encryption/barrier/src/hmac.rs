@@ -27,6 +27,7 @@ impl HmacPurpose {
     pub const MIGRATION_STATE: Self = Self::lasting(b"migration state\0");
     pub const NAMESPACE_UNLOCK: Self = Self::lasting(b"unlock\0");
     pub const OIDC_LOGIN: Self = Self::until_restore(b"oidc:");
+    pub const PLUGIN_CLIENT: Self = Self::until_restore(b"plugin client\0");
     pub const RESTORED_TOKENS: Self = Self::until_restore(b"restored tokens\0");
     pub const TOKEN: Self = Self::until_restore(b"token\0");
     pub const USERPASS_PASSWORD: Self = Self::until_restore(b"userpass\0");

@@ -13,6 +13,8 @@
 //!
 //! Root key: only if `unseal_from_peers` is set on both nodes. A sealed node asks unsealed members for it.
 
+pub(crate) mod plugin_calls;
+
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::probe::ProbeValue;
@@ -131,6 +133,12 @@ pub const RELAYED: &[u8] = b"relayed\0";
 impl PeerHandler for Barrier {
     fn handle(&self, from: NodeId, message: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
         Box::pin(async move {
+            if message.starts_with(plugin_calls::PLUGIN_CALL) {
+                return match self.peers.pipeline.get() {
+                    Some(_) => self.run_pipeline(from, message).await.unwrap_or_default(),
+                    None => plugin_calls::not_run("the leader is starting"),
+                };
+            }
             let answer = match postcard::from_bytes(&message) {
                 Ok(Ask::Key) => {
                     Ok(Answer::Key { public: self.peers.key.public(), sealed: self.is_sealed() })
