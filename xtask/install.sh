@@ -49,6 +49,10 @@ need_node() {
   node --eval "process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)" || fail "Node.js 26 or newer is not installed"
 }
 
+need_go() {
+  go env GOVERSION | grep -E "^go1\.(2[7-9]|[3-9][0-9])" || fail "Go 1.27 or newer is not installed"
+}
+
 # The programs of these packages of conda-forge.
 conda() {
   home=$HOLDFAST_CACHE/conda/$(echo "$*" | tr ' ' -)
@@ -195,12 +199,26 @@ moto)
   echo "$home/bin/moto_server"
   ;;
 go)
-  go env GOVERSION | grep -E "^go1\.(2[7-9]|[3-9][0-9])" || fail "Go 1.27 or newer is not installed"
+  need_go
   # Fills Go's cache, which takes minutes that would count against the time limit of a test.
-  for module in clients/go plugins/database; do
-    go -C "$(dirname "$0")/../tests/$module" list -mod=readonly -export . >/dev/null
-  done
+  go -C "$(dirname "$0")/../tests/clients/go" list -mod=readonly -export . >/dev/null
   command -v go
+  ;;
+plugins)
+  # Published plugins, those in tests/plugins, and a Kerberos KDC.
+  need_go
+  [ -e /usr/sbin/krb5kdc ] || set -- krb5-kdc
+  [ -e /usr/sbin/kadmin.local ] || set -- "$@" krb5-admin-server
+  [ $# -eq 0 ] || packages "$@"
+  set -- secrets-kv@v0.25.0 secrets-openldap@v0.17.0 auth-kerberos@v0.16.0
+  home=$HOLDFAST_CACHE/plugins/$(echo "$*" | cksum | tr ' ' -)
+  export CGO_ENABLED=0 GOBIN="$home"
+  for plugin; do
+    name=vault-plugin-${plugin%@*}
+    [ -e "$home/$name" ] || go install -trimpath -ldflags="-s -w" "github.com/hashicorp/$name/cmd/vault-plugin-$plugin"
+  done
+  go -C "$(dirname "$0")/../tests/plugins" install -mod=readonly -trimpath -buildvcs=false -ldflags="-s -w" ./...
+  echo "$home"
   ;;
 oidc-provider)
   need_node

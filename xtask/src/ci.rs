@@ -72,7 +72,7 @@ const SCRIPTS: [&str; 7] = [
 ];
 
 /// The Go modules of the tests.
-const GO_MODULES: [&str; 2] = ["tests/clients/go", "tests/plugins/database"];
+const GO_MODULES: [&str; 2] = ["tests/clients/go", "tests/plugins"];
 
 /// No later step can run without these.
 const PREREQUISITES: [&str; 2] = ["setup", "rocksdb"];

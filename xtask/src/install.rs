@@ -23,13 +23,14 @@ const IMAGE: &str = "HOLDFAST_IMAGE";
 const RELEASE_IMAGE: &str = "HOLDFAST_RELEASE_IMAGE";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 17] = [
+const CLIENTS: [(&str, &str); 18] = [
     ("actionlint", "HOLDFAST_ACTIONLINT"),
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
     ("api-clients", "HOLDFAST_GENERATED_CLIENTS"),
     ("go", "HOLDFAST_GO"),
+    ("plugins", "HOLDFAST_PLUGINS"),
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
     ("kubelet", "HOLDFAST_KUBELET"),
@@ -60,6 +61,7 @@ pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
     RELEASE_IMAGE,
     "HOLDFAST_OIDC_PROVIDER",
     "HOLDFAST_OPENTOFU",
+    "HOLDFAST_PLUGINS",
     "HOLDFAST_PYTHON",
     "HOLDFAST_SEAWEEDFS",
     "HOLDFAST_TERRAFORM",

@@ -162,7 +162,7 @@ fn is_corrected(at: &str, then: &Value, now: &Value) -> bool {
     let is_listed =
         |(end, right): &(&str, &str)| at.ends_with(end) && now.to_string().starts_with(right);
     match then {
-        _ if at.ends_with(".running_plugin_version") => {
+        _ if at.ends_with(".running_plugin_version") && then.to_string().contains("builtin") => {
             *now == concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast")
         }
         Value::Array(items) if items.is_empty() => now.is_null(),

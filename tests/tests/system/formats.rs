@@ -4,6 +4,7 @@
 //! `HOLDFAST_RECORD_FORMAT=6 cargo xtask test system formats`.
 
 use crate::everything::{self, Check};
+use crate::plugins::{PluginBed, crossings};
 use crate::releases::{releases, tar};
 use crate::verdicts::faults::Shim;
 use holdfast_databases::DatabaseServer;
@@ -25,8 +26,17 @@ struct Known {
     holder_key: Option<String>,
 }
 
-async fn open(fixture: &Path, known: &Known) -> Cluster {
-    let mut cluster = Cluster::configured(1);
+fn known(fixture: &Path) -> Known {
+    let known = fs::read(fixture.join("known.json")).expect("a fixture of each format");
+    serde_json::from_slice(&known).expect("JSON")
+}
+
+/// Starts a configured node on the data of a fixture.
+pub(crate) async fn open_in(cluster: Cluster, fixture: &Path) -> Cluster {
+    open(cluster, fixture, &known(fixture)).await
+}
+
+async fn open(mut cluster: Cluster, fixture: &Path, known: &Known) -> Cluster {
     let data = cluster.node(1).data.clone();
     fs::create_dir_all(&data).expect("a directory");
     let arguments = ["--extract", "--gzip", "--no-same-owner"];
@@ -47,7 +57,9 @@ async fn record(fixture: &Path, format: u32) {
     shim.shift_clock(200 * 86_400);
     cluster.node(1).variables.extend(shim.variables());
     cluster.node(1).variables.push(("HOLDFAST_PEER_CA_KEY_FILE".into(), "certs/ca.key".into()));
-    let mut cluster = cluster.made_ready().await;
+    let mut bed = PluginBed::around(cluster).expect("recording needs the plugins");
+    bed.cluster = bed.cluster.made_ready().await;
+    let cluster = &bed.cluster;
     shim.shift_clock(0);
     let is_corrected =
         async || cluster.root(1).get("sys/clock").await.body["data"]["offset_seconds"] != 0;
@@ -59,6 +71,8 @@ async fn record(fixture: &Path, format: u32) {
         let write = keyed.with_header("x-holdfast-deadline", &deadline.to_string());
         write.post("sys/mounts/keyed", json!({ "type": "kv" })).await.expect(status);
     }
+    crossings::record(&bed).await;
+    let mut cluster = bed.cluster;
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
     cluster.root(1).write("sys/cluster/invite/first.example:8200", json!({})).await;
     cluster.wait_for_archive(1).await.expect("the archive");
@@ -80,7 +94,7 @@ async fn record(fixture: &Path, format: u32) {
         checks: Vec::new(),
         holder_key: Some(key.to_text().to_string()),
     };
-    let copy = open(fixture, &known).await;
+    let copy = open(Cluster::configured(1), fixture, &known).await;
     known.checks = everything::record(&copy.root(1), requests).await;
     let text = serde_json::to_string_pretty(&known).expect("JSON") + "\n";
     fs::write(fixture.join("known.json"), text).expect("a file");
@@ -109,9 +123,12 @@ async fn data_of_every_format_reads_as_it_did() {
     let newest = schema.split_whitespace().nth(1).unwrap();
     for format in 2..=newest.parse::<u32>().unwrap() {
         let fixture = fixture(&format.to_string());
-        let known = fs::read(fixture.join("known.json")).expect("a fixture of each format");
-        let known: Known = serde_json::from_slice(&known).unwrap();
-        let mut cluster = open(&fixture, &known).await;
+        let known = known(&fixture);
+        let mut cluster = open(Cluster::configured(1), &fixture, &known).await;
+        if format >= 9 {
+            let settings = cluster.root(1).data("sys/cluster/settings").await;
+            assert_eq!(settings["sandbox_database_plugins"], format >= 23);
+        }
         everything::verify(&cluster.root(1), &known.checks).await;
         if format >= 22 {
             // This reads the stored invitations.

@@ -27,7 +27,7 @@ async fn run(cluster: &Cluster, line: &str, expected: &str) {
     assert!(done.status.success() && text.contains(expected), "{line}: {text}");
 }
 
-async fn rekey(cluster: &Cluster) {
+pub(crate) async fn rekey(cluster: &Cluster) {
     let root = cluster.root(1);
     root.write(
         "sys/rekey/init",

@@ -3,7 +3,7 @@
 const SOURCE: &str = "crates/server/request/src/";
 /// From top to bottom. A module can import only from those after it. Add new features here.
 const ORDER: &str = "pipeline service sys background telemetry \
-    features::incident features::capabilities features::login features::leases features::wrapping \
+    features::incident features::plugins features::capabilities features::login features::leases features::wrapping \
     features::approvals features::events features::idempotency features::audit_search \
     features::anomalies features::quotas features::lockout features::disk_full \
     features::self_lockout features::migration \

@@ -26,7 +26,7 @@ pub(super) struct VaultArgs {
     /// As `vault` or `bao`, do not store the root token for the CLI.
     #[arg(long)]
     dev_no_store_token: bool,
-    /// Directory of database plugins. They must still be registered.
+    /// Directory of external plugins. They must still be registered.
     #[arg(long, value_name = "DIR")]
     dev_plugin_dir: Option<String>,
     /// With TLS, write vault-ca.pem, vault-cert.pem and vault-key.pem to this directory.

@@ -180,6 +180,7 @@ pub async fn read_members(source: &impl FactSource, status: &Json) -> Fact<Vec<H
                     > own.nodes.len(),
                 // It has recorded this request.
                 audit_failing: false,
+                lacks_plugin: None,
             });
         }
     }

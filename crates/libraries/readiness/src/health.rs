@@ -96,6 +96,8 @@ enum Shortfall {
     Server,
     /// The member at this position could be elected, and would not reach what it needs.
     BadLeader(usize),
+    /// The same, and it could not run a plugin that the leader runs.
+    Plugin(usize),
 }
 
 /// A bit for each position in the list of members.
@@ -149,6 +151,8 @@ pub struct ClusterHealth<'a> {
     /// Voters that store entries in time, and can lead.
     working: MemberSet,
     serving: MemberSet,
+    /// Those that could not run the plugin of a mount. Empty if the leader cannot either, because then nothing is left to lose.
+    lacking: MemberSet,
 }
 
 impl<'a> ClusterHealth<'a> {
@@ -163,11 +167,15 @@ impl<'a> ClusterHealth<'a> {
             electors: 0,
             working: 0,
             serving: 0,
+            lacking: 0,
         };
         health.leader = health.select(|one| one.active_node && answers(one));
         health.electors = health.select(|one| one.voter && !(one.quarantined && answers(one)));
         health.serving = health.select(|one| health.fault(one).is_none());
         health.working = health.select(|one| one.voter && health.replicates(one));
+        let lacking = health
+            .select(|one| one.view.as_ref().is_some_and(|view| view.lacks_plugin == Some(true)));
+        health.lacking = if lacking & health.leader == 0 { lacking } else { 0 };
         for one in members {
             let known = health.select(|other| link(one, other) == Some(true));
             let possible = health.select(|other| link(one, other) != Some(false));
@@ -308,7 +316,10 @@ impl<'a> ClusterHealth<'a> {
         let electors = self.electors & !lost;
         let mut electable =
             positions(electors).filter(|at| is_quorum(self.links[*at].1 & electors));
-        electable.find(|at| !leads_well(*at)).map(Shortfall::BadLeader)
+        electable.find_map(|at| match leads_well(at) {
+            true => (self.lacking >> at & 1 == 1).then_some(Shortfall::Plugin(at)),
+            false => Some(Shortfall::BadLeader(at)),
+        })
     }
 
     /// Whether writes go on without these nodes.
@@ -323,6 +334,10 @@ impl<'a> ClusterHealth<'a> {
                 }
                 Shortfall::Links => "no quorum of voters would be known to reach each other".to_owned(),
                 Shortfall::Server => "no node would serve requests".to_owned(),
+                Shortfall::Plugin(at) => format!(
+                    "node {} could become the leader, but cannot run the plugin of a mount; `holdfast operator check` says why",
+                    self.members[at].node_id
+                ),
                 Shortfall::BadLeader(at) => format!(
                     "node {} could lead without reaching a working quorum and a node that serves requests",
                     self.members[at].node_id
@@ -373,7 +388,7 @@ impl<'a> ClusterHealth<'a> {
     #[must_use]
     pub fn failure_tolerance(&self) -> u64 {
         // Members with the same traits are interchangeable, so only the first of them that is left needs to be tried.
-        let sets = [self.leader, self.electors, self.working, self.serving];
+        let sets = [self.leader, self.electors, self.working, self.serving, self.lacking];
         let traits = |at: usize| (self.links[at], sets.map(|set| set >> at & 1));
         let (mut losses, mut tolerance) = (BTreeSet::from([0]), 0);
         loop {
@@ -447,6 +462,7 @@ pub(crate) mod tests {
                 staleness_ms: Some(100),
                 clock_wrong: false,
                 audit_failing: false,
+                lacks_plugin: Some(false),
             }),
         };
         (1..=count).map(voter).collect()
@@ -519,6 +535,16 @@ pub(crate) mod tests {
         assert_eq!(judged(&members), (vec![1, 2, 3], 1));
         view(&mut members[2]).audit_failing = true;
         assert_eq!(judged(&members), (vec![2, 3], 0));
+    }
+
+    #[test]
+    fn leader_cannot_be_stopped_while_a_successor_lacks_its_plugin() {
+        let mut members = voters(3);
+        view(&mut members[2]).lacks_plugin = Some(true);
+        assert_eq!(judged(&members), (vec![2, 3], 0));
+        // Otherwise no restart could bring the plugin to the nodes.
+        view(&mut members[0]).lacks_plugin = Some(true);
+        assert_eq!(judged(&members), (vec![1, 2, 3], 1));
     }
 
     #[test]

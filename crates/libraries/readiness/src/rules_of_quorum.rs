@@ -35,9 +35,20 @@ pub(crate) fn faults(facts: &Facts, checked: &mut Checked, check: &str) -> Fact<
                     "disk" | "disk_stall" | "full_disks" | "damage" => check == "disks",
                     "clock" => check == "clocks",
                     "audit" => check == "audit",
+                    "plugin" => false,
                     _ => check == "nodes",
                 };
                 let troubles = own.troubles.iter().flatten();
+                for (_, text) in
+                    troubles.clone().filter(|(kind, _)| *kind == "plugin" && check == "nodes")
+                {
+                    checked.add(
+                        if member.voter { Weight::Serious } else { Weight::Advice },
+                        format!("Node {id} reports: {text}"),
+                        "the plugin's mounts do not serve while this node leads",
+                        "install the registered file on this node",
+                    );
+                }
                 reports.extend(
                     troubles.filter(|(kind, _)| is_own(kind)).map(|(_, text)| text.as_str()),
                 );

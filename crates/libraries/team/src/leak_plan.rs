@@ -111,7 +111,7 @@ impl LeakPlan {
             unread += page.unread;
             hidden += page.hidden;
             for mount in page.not_listed {
-                self.notes.push(format!("Has too many secrets for a list: {mount}"));
+                self.notes.push(format!("Too many secrets to list, or an external plugin that cannot be examined: {mount}"));
             }
             match page.next {
                 Some(next) => fields["after"] = next.into(),

@@ -91,7 +91,7 @@ pub struct StoredSecretsPage {
     pub unread: usize,
     /// Number of secrets whose paths the caller's policies deny.
     pub hidden: usize,
-    /// Mounts with too many secrets.
+    /// Mounts with too many secrets, or with an external plugin.
     pub not_listed: Vec<String>,
     pub complete: bool,
     #[serde(skip_serializing_if = "Option::is_none")]

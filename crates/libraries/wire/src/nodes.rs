@@ -53,6 +53,8 @@ pub struct MemberView {
     pub clock_wrong: bool,
     /// No required audit device stores records, so it refuses requests.
     pub audit_failing: bool,
+    /// As the leader, it could not run the plugin of a mount. `None` from a release that has no such mounts.
+    pub lacks_plugin: Option<bool>,
 }
 
 /// What only the answering node knows.

@@ -99,7 +99,7 @@ impl RestorePreview {
             (self.renewed_leases > Some(0), format!("Leases that were renewed since keep their later expiry: {}.", self.renewed_leases.unwrap_or_default())),
             (self.differences.iter().any(|one| (one.topic, one.effect) == (RecordTopic::Leases, RestoreEffect::Reverted)), "The reverted leases get their earlier expiry back. If that has passed, the unseal revokes their accounts.".to_owned()),
             (self.renewed_leases.is_none(), "Snapshot schedules are rolled back with their retention, and transit may reuse the numbers of discarded key versions.".to_owned()),
-            (true, "Not compared: audit devices, quotas, password policies, secrets sync, plugins, and deleted mounts that only the snapshot retains.".to_owned()),
+            (true, "Not compared: audit devices, quotas, password policies, secrets sync, plugins and what their records mean, and deleted mounts that only the snapshot retains.".to_owned()),
             (would_do && !partial.is_empty(), format!("A partial restore would do, without an outage ({online}): {partial}")),
             (would_do && partial.is_empty() && !self.differences.is_empty(), "No mount or policy of the snapshot was deleted or changed, so a partial restore has nothing to bring back.".to_owned()),
             (!would_do && !partial.is_empty(), format!("A partial restore brings these back, without an outage ({online}): {partial}")),

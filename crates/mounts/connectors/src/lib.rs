@@ -26,6 +26,8 @@ pub mod ldap;
 mod not_found;
 pub mod oidc;
 pub mod outbound;
+#[cfg(target_os = "linux")]
+pub mod plugin;
 pub mod rabbitmq;
 pub mod seal;
 pub mod secret_store;

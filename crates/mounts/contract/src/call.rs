@@ -6,7 +6,7 @@ use crate::parts::Upload;
 use crate::refusal::Refusal;
 use crate::route::Operation;
 use holdfast_types::CanonPath;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use serde_json::{Map, Value as Json};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Weak};
@@ -54,6 +54,8 @@ pub struct Client {
     pub certificates: Arc<[Vec<u8>]>,
     /// The headers of the request, without those that contain credentials.
     pub headers: HeaderMap,
+    /// The `Authorization` header, unless it has a bearer token. Only for the plugins of mounts that ask for it.
+    pub authorization: Option<HeaderValue>,
     /// Requested time to live of a wrapped response; `None` if the response must not be wrapped.
     pub wrap_ttl: Option<Duration>,
     /// The body, on the few routes where it can be larger than memory. It arrives while the request is evaluated.
@@ -62,6 +64,8 @@ pub struct Client {
     pub inline_auth: InlineAuth,
     /// The client gets only the status and the headers of the response: the method is HEAD.
     pub is_head: bool,
+    /// The client wants the help text of an external plugin for the path.
+    pub wants_help: bool,
     /// For gRPC's `KvV2` service: this many components at the start of the path must name a KV version 2 mount.
     pub kv_v2_mount_components: Option<u16>,
     /// Exists as long as the client waits for the response. `None` if this is not known.

@@ -197,6 +197,8 @@ impl Context<'_> {
         }
         if !self.lookups.is_waiting() {
             self.lookups.asker = Some(self.namespace);
+            self.lookups.precedes_audit = false;
+            self.lookups.plugin_mount = self.mount.plugin.as_ref().map(|_| self.mount.id);
         }
         match self.lookups.ask(question) {
             None => Err(Refusal::Waiting),

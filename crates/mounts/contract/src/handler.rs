@@ -58,6 +58,7 @@ fn stays_within(reply: &Reply, ctx: &Context<'_>) -> bool {
     let may_follow = match &reply.follow_up {
         None | Some(FollowUp::Lease(_) | FollowUp::Share(_)) => true,
         Some(FollowUp::Login(_)) => ctx.mount.is_auth(),
+        Some(FollowUp::CallPlugin(_)) => ctx.mount.plugin.is_some(),
         Some(FollowUp::Revoke(leases)) => leases.iter().all(|(of, _)| *of == ctx.mount.id),
         Some(_) => false,
     };

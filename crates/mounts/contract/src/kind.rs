@@ -99,6 +99,8 @@ const LOGIN_TOPICS: &[(&str, RecordTopic)] = &[
 impl Kind {
     /// See [`Kind::numbered`].
     pub const EVERY_NAME: &str = "*";
+    /// The name of the two kinds that serve the mounts of external plugins.
+    pub const PLUGIN: &str = "plugin";
 
     /// A kind without leases and jobs.
     #[must_use]
@@ -463,7 +465,7 @@ pub type JobFn = Callback<
 const PRIVILEGED: [&str; 3] = ["system", "token", "identity"];
 
 /// The registry of all kinds.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Kinds(Vec<&'static Kind>);
 
 impl Kinds {
@@ -483,18 +485,25 @@ impl Kinds {
         Self(kinds)
     }
 
-    /// The kinds, in the order registered.
+    /// The kinds that are built in, in the order registered.
     pub fn iter(&self) -> impl Iterator<Item = &'static Kind> {
-        self.0.iter().copied()
+        self.0.iter().copied().filter(|kind| kind.name != Kind::PLUGIN)
+    }
+
+    /// The kind that serves the external plugins of a class.
+    #[must_use]
+    pub fn of_plugins(&self, class: Class) -> Option<&'static Kind> {
+        self.0.iter().copied().find(|kind| kind.class == class && kind.name == Kind::PLUGIN)
     }
 
     /// Finds a kind. An empty version selects the first kind with that name.
     #[must_use]
     pub fn find(&self, class: Class, name: &str, version: &str) -> Option<&'static Kind> {
-        self.iter().find(|kind| {
+        let found = self.0.iter().copied().find(|kind| {
             kind.class == class
                 && kind.name == name
                 && (version.is_empty() || kind.version == version)
-        })
+        });
+        found.filter(|_| name != Kind::PLUGIN)
     }
 }

@@ -30,6 +30,7 @@ pub mod mounts;
 pub mod namespaces;
 mod parts;
 pub mod pattern;
+mod plugin_mount;
 mod refusal;
 mod reply;
 pub mod restore_notice;
@@ -75,7 +76,8 @@ pub use mount_txn::{MountHmac, MountName, MountTxn};
 pub use mounts::{MountEntry, MountTokenType};
 pub use namespaces::Namespace;
 pub use parts::{Parts, Upload};
-pub use refusal::{Refusal, check_entries, check_length};
+pub use plugin_mount::{MountPlugin, PluginGuard};
+pub use refusal::{PluginRefusal, Refusal, check_entries, check_length};
 pub use reply::{
     AuthReply, FollowUp, Form, Identified, LastRead, LeaseReply, MfaFactor, MfaRequirement, Reply,
     SecretRead, SharedStep, WrapReply,

@@ -68,7 +68,8 @@ pub struct Issuer {
     /// The role that the client used; empty if there was none.
     pub role: String,
     /// What the auth method checks at renewals, such as the fingerprint of a certificate or the
-    /// user's GitHub token. It must not appear in responses or logs.
+    /// user's GitHub token. It must not appear in responses or logs. Without one, the token of an external
+    /// plugin is not renewable.
     pub proof: String,
 }
 

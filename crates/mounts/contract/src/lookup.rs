@@ -14,7 +14,7 @@
 //! A client's rights can end while the node connects to another system. So work for a client pauses before it changes
 //! something there, and goes on only if another evaluation asks the same question: see [`Lookups::pause`].
 
-use holdfast_types::NamespaceId;
+use holdfast_types::{MountId, NamespaceId};
 use std::any::Any;
 use std::future::Future;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -49,7 +49,8 @@ pub trait Lookup: Any + Clone + PartialEq + Send + Sync {
 
     /// For a question that creates the secret of a pending lease: the lease's new data, if the answer
     /// has something that a revocation needs, such as a name that the other system chose. The
-    /// pipeline stores it also if the lease never becomes active.
+    /// pipeline stores it also if the lease never becomes active. For the renewal of a token: its
+    /// new [`crate::Issuer::proof`].
     fn lease_data(&self, _answer: &Self::Answer) -> Option<String> {
         None
     }
@@ -203,6 +204,10 @@ pub struct Lookups {
     pub pauses: bool,
     /// The namespace that asked the waiting question.
     pub asker: Option<NamespaceId>,
+    /// The mount that asked it, if that has an external plugin. A plugin that hangs then delays no renewal of other mounts.
+    pub plugin_mount: Option<MountId>,
+    /// Whether authorization asked it. The request is then audited afterwards, with the result.
+    pub precedes_audit: bool,
     /// What the lookups are for.
     pub purpose: Purpose,
     /// The [`crate::Reply::progress`] of the request's previous part. A part that has one is

@@ -46,6 +46,7 @@ pub enum MountHmac {
     DeviceTpm,
     /// With the name of a value of the login.
     OidcLogin([u8; 8]),
+    PluginClient,
     UserpassPassword,
 }
 
@@ -176,6 +177,7 @@ impl<'a> MountTxn<'a> {
             MountHmac::DeviceCode => (HmacPurpose::DEVICE_CODE, &[id.as_bytes(), b"\0"]),
             MountHmac::DeviceTpm => (HmacPurpose::DEVICE_TPM, &[id.as_bytes(), b"\0"]),
             MountHmac::OidcLogin(value) => (HmacPurpose::OIDC_LOGIN, &[value, &self.mount.0]),
+            MountHmac::PluginClient => (HmacPurpose::PLUGIN_CLIENT, &[&self.mount.0]),
             MountHmac::UserpassPassword => (HmacPurpose::USERPASS_PASSWORD, &[]),
         };
         self.txn.hmac(purpose, &[prefix, parts].concat())

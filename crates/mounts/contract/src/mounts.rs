@@ -16,6 +16,7 @@ use crate::inert_fields::InertFields;
 use crate::kind::{Class as KindClass, Kind, Kinds};
 use crate::login::LockoutSettings;
 use crate::namespaces;
+use crate::plugin_mount::MountPlugin;
 use crate::refusal::Refusal;
 use holdfast_barrier::{
     Appended, Bounded, FormatGate, Name, ScanGuard, ShardedCounter, Stored, Txn, TxnError,
@@ -59,7 +60,7 @@ pub struct MountEntry {
     pub id: MountId,
     /// The path with a trailing slash.
     pub path: String,
-    /// Name of the kind.
+    /// Name of the kind, or of the external plugin.
     pub kind: String,
     /// Version of the kind; empty if the kind has only one.
     pub version: String,
@@ -85,9 +86,9 @@ pub struct MountEntry {
     pub audit_non_hmac_request_keys: Vec<String>,
     /// Fields of responses that audit records contain in plaintext.
     pub audit_non_hmac_response_keys: Vec<String>,
-    /// Inert: only read back.
+    /// The headers of a request that an external plugin gets.
     pub passthrough_request_headers: Vec<String>,
-    /// Inert: only read back.
+    /// The headers that an external plugin can set in a response.
     pub allowed_response_headers: Vec<String>,
     /// The path before the mount was last moved; empty if it never was.
     pub moved_from: String,
@@ -107,10 +108,12 @@ pub struct MountEntry {
     pub original: Option<(NamespaceId, MountId)>,
     /// See [`MountEntry::check_resumed`].
     pub is_paused: bool,
+    /// `None` if the kind is built in.
+    pub plugin: Option<Box<MountPlugin>>,
 }
 
 impl Stored for MountEntry {
-    const VERSION: u8 = 5;
+    const VERSION: u8 = 6;
     const APPENDED: &'static [Appended] = &[
         Appended { format: FormatGate::MOUNT_TYPE_ALIASES, members: &["type_alias", "inert"] },
         Appended { format: FormatGate::KV_UPGRADE_TIME, members: &["upgraded_ms"] },
@@ -118,6 +121,7 @@ impl Stored for MountEntry {
             format: FormatGate::UNDO,
             members: &["generation", "history_lost_ms", "original", "is_paused"],
         },
+        Appended { format: FormatGate::PLUGIN_MOUNTS, members: &["plugin"] },
     ];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
@@ -128,7 +132,7 @@ impl Stored for MountEntry {
 /// Decodes version 1, which ends before [`MountEntry::token_type`], and later ones, which may end before
 /// [`MountEntry::allowed_managed_keys`]. The default values of all later fields are encoded as zeros.
 fn decode_extended<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Option<T> {
-    matches!(version, 1..=5)
+    matches!(version, 1..=6)
         .then(|| postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok())
         .flatten()
 }
@@ -245,6 +249,7 @@ impl MountEntry {
             history_lost_ms: 0,
             original: None,
             is_paused: false,
+            plugin: None,
         }
     }
 
@@ -282,7 +287,10 @@ impl MountEntry {
             (false, true) => KindClass::Auth,
             (false, false) => KindClass::Secret,
         };
-        kinds.find(class, &self.kind, &self.version)
+        match self.plugin {
+            None => kinds.find(class, &self.kind, &self.version),
+            Some(_) => kinds.of_plugins(class),
+        }
     }
 
     /// Default time to live of leases and tokens in seconds.
@@ -697,12 +705,12 @@ mod tests {
         let again = postcard::to_vec(&entry).unwrap();
         assert_eq!(MountEntry::decode(2, &again).as_ref(), Some(&entry));
         // Version 2 may end before allowed_managed_keys.
-        let shorter = &again[..again.len() - 8];
+        let shorter = &again[..again.len() - 9];
         assert_eq!(MountEntry::decode(2, shorter).as_ref(), Some(&entry));
-        // The entry of a removed mount has no version of its own. Up to format 14, it is four bytes shorter, and a
+        // The entry of a removed mount has no version of its own. Up to format 14, it is five bytes shorter, and a
         // release ignores the members that follow those it knows.
         let removed = postcard::to_vec(&Place::Removed(Box::new(entry.clone()))).unwrap();
-        for bytes in [&removed[..removed.len() - 4], &[&removed[..], &[0; 4]].concat()] {
+        for bytes in [&removed[..removed.len() - 5], &[&removed[..], &[0; 4]].concat()] {
             assert!(
                 matches!(Place::decode(2, bytes), Some(Place::Removed(found)) if *found == entry)
             );

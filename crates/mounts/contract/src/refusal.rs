@@ -3,6 +3,7 @@
 use holdfast_barrier::{CommitError, TxnError};
 use holdfast_types::NamespaceId;
 use serde_json::{Map, Value as Json};
+use std::borrow::Cow;
 
 /// The reason why a request failed. The text never contains a value from the request.
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +75,9 @@ pub enum Refusal {
     /// 502: another system failed.
     #[error("{0}")]
     Upstream(String),
+    /// An external plugin has returned an error. Only the client gets its text.
+    #[error("the plugin returned an error with status {}", .0.status)]
+    Plugin(Box<PluginRefusal>),
     /// The evaluation waits for a lookup. Never reaches a client.
     #[error("waiting for a lookup")]
     Waiting,
@@ -92,6 +96,22 @@ pub enum Refusal {
     /// The commit failed.
     #[error(transparent)]
     Commit(#[from] CommitError),
+}
+
+/// The error of an external plugin.
+pub struct PluginRefusal {
+    /// The HTTP status.
+    pub status: u16,
+    /// It can quote the request, so neither logs nor audit records contain it.
+    pub text: String,
+    /// See [`crate::Reply::headers`].
+    pub headers: Vec<(Cow<'static, str>, String)>,
+}
+
+impl std::fmt::Debug for PluginRefusal {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("PluginRefusal").field("status", &self.status).finish_non_exhaustive()
+    }
 }
 
 impl Refusal {

@@ -13,6 +13,7 @@ use holdfast_barrier::{Stored, Txn};
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
+use std::borrow::Cow;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -53,7 +54,7 @@ pub struct Reply {
     /// The HTTP status, if it is not 200 or 204.
     pub status: Option<u16>,
     /// Further HTTP headers, with names in lower case.
-    pub headers: Vec<(&'static str, String)>,
+    pub headers: Vec<(Cow<'static, str>, String)>,
     /// The body, in place of the content, if it can be larger than memory. Set by [`Reply::parts`].
     pub parts: Option<Parts>,
     /// Messages that follow as long as the client stays connected, in place of the content.
@@ -96,6 +97,8 @@ pub enum FollowUp {
     CarryOut(Zeroizing<String>),
     /// Remove the secrets of leases that this transaction revoked. Each lease is given by its mount and path.
     Revoke(Vec<(MountId, String)>),
+    /// Send this encoded request to the mount's external plugin after the commit, and respond with its answer.
+    CallPlugin(Vec<u8>),
     /// Wait for a second transaction.
     Share(SharedStep),
     /// Add the policies of the entity with this ID to a response about a token.

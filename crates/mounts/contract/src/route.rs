@@ -80,6 +80,8 @@ pub struct Route {
     /// Whether a second run of a request does no harm, so that a retry with an `Idempotency-Key` runs again and gets a
     /// response of its own. Reads and logins need not declare it.
     pub is_repeatable: bool,
+    /// Whether the query of a listing or a deletion is payload, as that of a read always is.
+    pub takes_any_query: bool,
 }
 
 impl Route {
@@ -105,6 +107,7 @@ impl Route {
             follows_token: false,
             pending_errors: &[],
             is_repeatable: false,
+            takes_any_query: false,
         }
     }
 

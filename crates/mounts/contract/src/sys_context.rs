@@ -5,6 +5,7 @@ use crate::host::NewHost;
 use crate::identity::Identity;
 use crate::kind::Kinds;
 use crate::lookup::Lookups;
+use crate::mount_txn::{MountHmac, MountTxn};
 use crate::mounts::{self, MountEntry};
 use crate::namespaces::Namespace;
 use crate::refusal::Refusal;
@@ -29,6 +30,12 @@ impl CallerToken {
     #[must_use]
     pub fn expose(&self, _: &Txn) -> &str {
         &self.0
+    }
+
+    /// A hash that is stable for the token and the mount, and useless as a token.
+    #[must_use]
+    pub fn salted(&self, txn: &MountTxn<'_>) -> [u8; 32] {
+        txn.hmac(MountHmac::PluginClient, &[self.0.as_bytes()])
     }
 }
 

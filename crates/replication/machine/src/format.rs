@@ -13,7 +13,7 @@ use std::fmt;
 /// The format of a cluster without the row [`SystemKey::Format`].
 const FIRST: u32 = 1;
 /// The highest number in the table of [`FormatGate`](crate::FormatGate).
-const NEWEST: u32 = 22;
+const NEWEST: u32 = 23;
 
 /// The formats that a version of the software supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

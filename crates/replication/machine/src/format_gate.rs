@@ -237,4 +237,7 @@ impl FormatGate {
 
     /// A cluster serves no clients while its setup is pending, and an invitation can be bound to an address.
     pub const SELF_FORMING: Self = Self::since(22);
+
+    /// Secrets and auth plugins can be mounted, and all nodes follow the cluster setting `sandbox_database_plugins`.
+    pub const PLUGIN_MOUNTS: Self = Self::since(23);
 }

@@ -21,8 +21,8 @@ const CONSISTENCY: HeaderName = HeaderName::from_static("x-holdfast-consistency"
 const WRAP_TTL: HeaderName = HeaderName::from_static("x-vault-wrap-ttl");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-/// Headers that handlers must not see.
-const CREDENTIALS: [HeaderName; 4] = [TOKEN, AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE];
+/// Headers that handlers must not see, besides `Authorization`.
+const CREDENTIALS: [HeaderName; 3] = [TOKEN, PROXY_AUTHORIZATION, COOKIE];
 /// Maximum length of the `X-Vault-Namespace` header in bytes.
 const NAMESPACE_BYTES_MAX: usize = 1024;
 
@@ -72,6 +72,10 @@ pub(crate) fn with_url(parts: &Parts, origin: &Origin) -> HeaderMap {
 
 /// What the connection and the headers say about the client.
 pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
+    let is_bearer = |value: &HeaderValue| {
+        value.as_bytes().get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer"))
+    };
+    let authorization = headers.remove(AUTHORIZATION).filter(|value| !is_bearer(value));
     for name in CREDENTIALS {
         headers.remove(name);
     }
@@ -84,10 +88,12 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
         address: Some(origin.remote),
         certificates: Arc::clone(&origin.certificates),
         headers,
+        authorization,
         wrap_ttl: None,
         upload: None,
         inline_auth: InlineAuth::No,
         is_head: false,
+        wants_help: false,
         kv_v2_mount_components: None,
         waits: None,
         slot: holdfast_contract::RequestSlot::default(),

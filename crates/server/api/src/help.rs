@@ -38,6 +38,12 @@ pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Ori
             return refused(&incoming, Refusal::NotFound);
         };
         let mount = dispatch.answer(request, origin).await;
+        if is_of_plugin(&mount) {
+            let mut request =
+                Incoming { operation: Operation::Read, query: Vec::new(), ..incoming };
+            request.client.wants_help = true;
+            return dispatch.answer(request, origin).await;
+        }
         let found =
             mount.result.as_ref().ok().and_then(|reply| below_mount(reply.data.as_ref()?, &path));
         (prefix, rest) = match found {
@@ -53,6 +59,12 @@ pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Ori
         Some(help) => Answer { result: Ok(Reply::bare(help)), ..description },
         None => refused(&incoming, Refusal::NoRoute("unsupported path".to_owned())),
     }
+}
+
+/// An external plugin has its own help texts.
+fn is_of_plugin(mount: &Answer) -> bool {
+    let data = mount.result.as_ref().ok().and_then(|reply| reply.data.as_ref());
+    data.and_then(|data| data.get("running_sha256")).is_some_and(|checksum| checksum != "")
 }
 
 fn refused(incoming: &Incoming, refusal: Refusal) -> Answer {

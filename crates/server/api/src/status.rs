@@ -39,12 +39,24 @@ pub(crate) const fn of(refusal: &Refusal) -> Codes {
         Refusal::RateLimited(_) => Codes { http: 429, grpc: Code::ResourceExhausted, retry: true },
         Refusal::Sealed | Refusal::Unavailable(_) => BUSY,
         Refusal::Upstream(_) => codes(502, Code::Unavailable),
+        Refusal::Plugin(refused) => codes(refused.status, of_plugin(refused.status)),
         Refusal::Internal(_) | Refusal::Waiting => INTERNAL,
         Refusal::Txn(why) => of_txn(why),
         Refusal::Commit(CommitError::Txn(why)) => of_txn(why),
         Refusal::Commit(CommitError::Conflict | CommitError::Unavailable(_)) => BUSY,
         // It may have been done, so the client must check before it retries.
         Refusal::Commit(CommitError::Unknown(_)) => codes(503, Code::Unknown),
+    }
+}
+
+const fn of_plugin(status: u16) -> Code {
+    match status {
+        401 => Code::Unauthenticated,
+        403 => Code::PermissionDenied,
+        404 => Code::NotFound,
+        405 => Code::Unimplemented,
+        ..500 => Code::InvalidArgument,
+        _ => Code::Unknown,
     }
 }
 
@@ -63,6 +75,7 @@ const fn of_txn(why: &TxnError) -> Codes {
 pub(crate) fn message(refusal: &Refusal) -> Option<String> {
     match refusal {
         Refusal::NotFound | Refusal::Gone(_) | Refusal::Misdirected(_) => None,
+        Refusal::Plugin(refused) => Some(refused.text.clone()),
         _ if of(refusal).http == 500 => Some("internal error".to_owned()),
         other => Some(other.to_string()),
     }
@@ -70,7 +83,7 @@ pub(crate) fn message(refusal: &Refusal) -> Option<String> {
 
 /// Logs internal errors, whose details are not in the answer.
 pub(crate) fn log(refusal: &Refusal, request_id: &str) {
-    if of(refusal).http != 500 {
+    if of(refusal).http != 500 || matches!(refusal, Refusal::Plugin(_)) {
         return;
     }
     match refusal {

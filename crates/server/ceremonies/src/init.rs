@@ -9,7 +9,7 @@ use holdfast_barrier::{
     CommitError, Completed, FormatGate, InitError, InitOptions, Share, Txn, TxnError,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
-use holdfast_core::{Core, create_update, first_records, forming, mount_retention};
+use holdfast_core::{Core, create_update, first_records, forming, mount_retention, plugin_catalog};
 use holdfast_membership::settings::display_name;
 use holdfast_membership::status::CLUSTER_ACTION_TIME;
 use holdfast_recipients::Recipient;
@@ -114,6 +114,9 @@ fn write_first_records(core: &Core, txn: &mut Txn) -> Result<(), TxnError> {
     }
     if txn.supports(FormatGate::UNDO)? {
         mount_retention::set(txn, mount_retention::INITIAL)?;
+    }
+    if txn.supports(FormatGate::PLUGIN_MOUNTS)? {
+        plugin_catalog::set_database_sandbox(txn, true)?;
     }
     Ok(())
 }

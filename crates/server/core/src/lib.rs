@@ -28,9 +28,11 @@ pub mod wait_lanes;
 
 use fair_queue::FairQueue;
 use holdfast_barrier::Barrier;
-use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::Rules;
+use holdfast_connectors::plugin::PluginSettings;
 use holdfast_contract::{Client, KeyModules, Kinds, NoModules, NodeSettings};
+pub use holdfast_host::plugin_catalog;
+use holdfast_host::plugin_mounts::PluginMounts;
 use holdfast_machine::KeyQueues;
 use metrics::Metrics;
 pub use node_info::NodeInfo;
@@ -46,7 +48,7 @@ pub struct Core {
     pub modules: Arc<dyn KeyModules>,
     pub settings: NodeSettings,
     pub outbound: Arc<Rules>,
-    pub plugins: Arc<Plugins>,
+    pub plugins: Arc<PluginMounts>,
     pub wait_limits: WaitLimits,
     pub waiting: FairQueue<WaitLane>,
     pub tenants: tenants::KnownTenants,
@@ -61,7 +63,7 @@ impl Core {
     pub fn new(barrier: Arc<Barrier>, info: NodeInfo, kinds: Kinds) -> Self {
         let wait_limits = WaitLimits::default();
         Self {
-            plugins: outbound::plugins(&barrier, None),
+            plugins: outbound::plugins(&barrier, PluginSettings::default()),
             barrier,
             info,
             metrics: Metrics::new(),

@@ -8,7 +8,8 @@ use futures::executor::block_on;
 use holdfast_barrier::Freshness;
 use holdfast_connectors::gate;
 use holdfast_contract::{Answered, Client, LookupError, MountEntry, Refusal, Waiting, Work};
-use holdfast_types::NamespaceId;
+use holdfast_machine::Priority;
+use holdfast_types::{MountId, NamespaceId};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -57,15 +58,29 @@ impl Core {
                 waiting.run = Box::pin(asker.scope(waiting.run));
             }
             let system = waiting.system % LANES_PER_MOUNT;
+            let mount = attempts.lookups.plugin_mount.unwrap_or(mount.id);
             let lane = match waiting.work {
                 Work::Cpu => WaitLane::Computation,
-                Work::Network => WaitLane::ExternalCall(namespace, mount.id, system),
-                Work::Change => WaitLane::ExternalChange(namespace, mount.id, system),
+                Work::Network => WaitLane::ExternalCall(namespace, mount, system),
+                Work::Change => WaitLane::ExternalChange(namespace, mount, system),
             };
             self.run_in_lane(lane, waiting, attempts, client).await;
         }
         attempts.deadline = Instant::now() + DEADLINE;
         Ok(())
+    }
+
+    /// Waits for the turn of a client's call of a plugin, which lasts until the ticket is dropped.
+    pub async fn plugin_turn(
+        &self,
+        mount: MountId,
+        client: &Client,
+    ) -> Result<LaneTicket<WaitLane>, Refusal> {
+        let mut attempts = Attempts::new(Freshness::Linearizable, Priority::Normal);
+        // Not one of the lanes of lookups, so that calls leave room for the checks that precede them.
+        let lane = WaitLane::ExternalCall(NamespaceId::ROOT, mount, LANES_PER_MOUNT);
+        let ticket = self.join_lane(lane, lane.share(&attempts), client);
+        Ok(self.wait_in_lane(lane, ticket, &mut attempts, client).await?)
     }
 
     /// Waits for the request that does the same work. The next evaluation shows whether it is still needed.

@@ -275,6 +275,7 @@ pub const fn outcome(result: &Result<Reply, Refusal>) -> &'static str {
         Err(Refusal::Denied | Refusal::InvalidToken | Refusal::DeniedWith(_)) => "denied",
         Err(Refusal::Sealed) => "sealed",
         Err(Refusal::Upstream(_)) => "upstream",
+        Err(Refusal::Plugin(refused)) if refused.status >= 500 => "upstream",
         Err(Refusal::Unavailable(_) | Refusal::Behind | Refusal::Commit(_)) => "unavailable",
         Err(Refusal::Internal(_) | Refusal::Txn(_)) => "internal",
         Err(_) => "refused",

@@ -119,5 +119,5 @@ pub fn must_wait(
 
 /// Whether the secrets of a kind's leases are in another system.
 fn has_accounts(kind: &Kind) -> bool {
-    kind.leases.is_some_and(|leases| leases.create.is_some())
+    kind.leases.is_some_and(|leases| leases.create.is_some()) || kind.name == Kind::PLUGIN
 }

@@ -7,17 +7,17 @@
 //!
 //! Work that waits stays due and commits nothing, so it uses up no retries.
 
-use crate::Core;
+use crate::{Core, migration};
 use holdfast_barrier::{Barrier, Name, Stored, Txn, TxnError};
-use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::{Asker, Trust};
+use holdfast_connectors::plugin::PluginSettings;
 use holdfast_contract::{
-    Answered, BoxFuture, Lease, Lookups, Operation, Purpose, Refusal, Route, SysContext, Work,
-    mounts, namespaces,
+    Answered, BoxFuture, Lease, Lookups, MountEntry, Operation, Purpose, Refusal, Route,
+    SysContext, Work, mounts, namespaces,
 };
+use holdfast_host::plugin_mounts::PluginMounts;
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 pub const PAUSED: &str = "outgoing work is paused, because the snapshot of another cluster was restored; when that cluster is out of service, run `holdfast operator resume` (compatibility.resume_after_restore in the node configuration restores without this pause)";
@@ -43,16 +43,22 @@ impl Core {
         if namespace != NamespaceId::ROOT {
             return work;
         }
-        Box::pin(Arc::clone(&self.plugins).scope(work))
+        Arc::clone(&self.plugins).scope(work)
     }
 }
 
 /// The external plugins of a node. They run only while it is unsealed.
-pub fn plugins(barrier: &Arc<Barrier>, directory: Option<PathBuf>) -> Arc<Plugins> {
-    let node = barrier.replica().status().node;
-    let barrier = Arc::downgrade(barrier);
-    let is_sealed = move || barrier.upgrade().is_none_or(|barrier| barrier.is_sealed());
-    Arc::new(Plugins::new(node.0, directory, is_sealed))
+pub fn plugins(barrier: &Arc<Barrier>, settings: PluginSettings) -> Arc<PluginMounts> {
+    PluginMounts::new(barrier, settings, check_unpaused)
+}
+
+/// A secrets plugin does not run during any pause. Its start alone can rotate a password that another server still uses.
+fn check_unpaused(txn: &mut Txn, mount: &MountEntry) -> Result<(), Refusal> {
+    if txn.is_outbound_paused()? {
+        return Err(Refusal::Unavailable(PAUSED.to_owned()));
+    }
+    mount.check_resumed()?;
+    migration::check(txn, mount.id)
 }
 
 /// Why such work must wait; `None` if it can run.

@@ -82,7 +82,10 @@ impl Request {
             ignored = ignore_refused(matched.route, query.to_mut(), &mut body);
         }
         let (mut fields, mut warnings) = decode(matched.route, &matched.params, &query, body)?;
-        if self.operation == Operation::Read {
+        if self.operation == Operation::Read
+            || matched.route.takes_any_query
+                && matches!(self.operation, Operation::List | Operation::Delete)
+        {
             fields.add_undeclared_query(matched.route, &query);
         }
         warnings.append(&mut ignored);

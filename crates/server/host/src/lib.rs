@@ -6,6 +6,7 @@ mod kv_transfer;
 mod managed_keys;
 mod mount_host;
 pub mod plugin_catalog;
+pub mod plugin_mounts;
 pub mod sync;
 
 pub use kv_transfer::{KvRestore, KvTransfer};

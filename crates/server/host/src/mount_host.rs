@@ -1,5 +1,6 @@
 //! The implementation of [`Host`]. The mount and the namespace always come from the context.
 
+use crate::plugin_catalog::PluginType;
 use crate::{kv_transfer, managed_keys, plugin_catalog, sync};
 use holdfast_access::{passwords, tokens};
 use holdfast_barrier::TxnError;
@@ -94,11 +95,13 @@ impl Host for MountHost<'_> {
     }
 
     fn plugin_version(&mut self, name: &str, asked: &str) -> Result<Option<String>, Refusal> {
-        Ok(plugin_catalog::choose(&mut self.0, name, asked)?.map(|found| found.version))
+        Ok(plugin_catalog::choose(&mut self.0, PluginType::Database, name, asked)?
+            .map(|found| found.version))
     }
 
     fn plugin(&mut self, name: &str, version: &str) -> Result<Option<PluginEntry>, Refusal> {
-        Ok(plugin_catalog::find(&mut self.0, name, version)?.map(plugin_catalog::entry))
+        let found = plugin_catalog::find(&mut self.0, PluginType::Database, name, version)?;
+        Ok(found.map(plugin_catalog::entry))
     }
 
     fn token_key(&mut self, accessor: &str) -> Result<Option<String>, Refusal> {

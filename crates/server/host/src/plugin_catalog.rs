@@ -1,25 +1,70 @@
-//! The registered external database plugins. Other namespaces than the root see none.
+//! The registered external plugins. Other namespaces than the root see none.
 //!
 //! Nothing here is in a node's memory. A node compares the revision of its process with the
 //! catalog's before each task, so a change applies to all nodes with the transaction.
 
-use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored};
-use holdfast_contract::{BoxFuture, Lookup, LookupError, PluginEntry, Refusal, SysContext, Work};
+use crate::plugin_mounts::probe;
+use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_contract::{
+    BoxFuture, Kind, Lookup, LookupError, PluginEntry, Refusal, SysContext, Work,
+};
 use holdfast_engines::{check_supported, database_plugins, plugin_program};
 use holdfast_types::{Class, NamespaceId, uuid_v4};
 use semver::Version;
 use serde::{Deserialize, Serialize};
 
-pub use holdfast_connectors::database::plugin::Program;
+pub use holdfast_connectors::plugin::Program;
 
-/// Maximum number of registered database plugins.
+/// Maximum number of registered plugins of each type.
 const PLUGINS_MAX: usize = 64;
-/// Maximum number of registered versions of a database plugin. All of them must also fit in one record.
+/// Maximum number of registered versions of a plugin. All of them must also fit in one record.
 const PLUGIN_VERSIONS_MAX: usize = 1_000;
-/// Maximum size of the name or the version of a database plugin in bytes.
+/// Maximum size of the name or the version of a plugin in bytes.
 const NAME_BYTES_MAX: usize = 128;
-/// Maximum total size of the command, arguments and environment of a database plugin in bytes.
+/// Maximum total size of the command, arguments and environment of a plugin in bytes.
 const COMMAND_BYTES_MAX: usize = 32 * 1024;
+
+/// The cluster setting that turns the sandbox on for database plugins. It is off in a cluster that was upgraded, because its
+/// plugins may need any file.
+pub const SANDBOX_SETTING: &str = "sandbox_database_plugins";
+/// Other names of built-in kinds.
+const ALIASES: [&str; 5] = ["generic", "kv-v1", "kv-v2", "openldap", Kind::PLUGIN];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PluginType {
+    Auth,
+    Database,
+    Secret,
+}
+
+impl PluginType {
+    pub const ALL: [Self; 3] = [Self::Auth, Self::Database, Self::Secret];
+
+    /// The name in paths and responses. It is also stored.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Auth => "auth",
+            Self::Database => "database",
+            Self::Secret => "secret",
+        }
+    }
+
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|known| known.name() == name)
+    }
+
+    /// The type of the plugin of a mount.
+    #[must_use]
+    pub const fn of_mount(is_auth: bool) -> Self {
+        if is_auth { Self::Auth } else { Self::Secret }
+    }
+
+    fn folder(self) -> Name {
+        Name::new(NamespaceId::ROOT, Class::Config).with(format!("{} plugins", self.name()))
+    }
+}
 
 /// An entry of the plugin catalog. Has no `Debug`, because environments may contain secrets.
 #[derive(Serialize, Deserialize)]
@@ -32,7 +77,7 @@ impl Stored for Plugin {
     const VERSION: u8 = 1;
 }
 
-/// Starts a plugin on this node. The answer is the version that it reports.
+/// Starts a database plugin on this node. The answer is the version that it reports.
 #[derive(Clone, PartialEq)]
 struct Probe(Program);
 
@@ -45,8 +90,35 @@ impl Lookup for Probe {
     }
 }
 
-fn folder() -> Name {
-    Name::new(NamespaceId::ROOT, Class::Config).with("database plugins")
+/// An empty record that exists while [`SANDBOX_SETTING`] is on.
+fn sandbox_name() -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config).with(SANDBOX_SETTING)
+}
+
+pub fn sandboxes_databases(txn: &mut Txn) -> Result<bool, TxnError> {
+    txn.contains(&sandbox_name())
+}
+
+pub fn set_database_sandbox(txn: &mut Txn, is_on: bool) -> Result<(), TxnError> {
+    if !is_on {
+        return txn.delete(&sandbox_name());
+    }
+    if !txn.supports(FormatGate::PLUGIN_MOUNTS)? {
+        return Err(TxnError::NeedsUpgrade(SANDBOX_SETTING));
+    }
+    txn.put(&sandbox_name(), Vec::new().into())
+}
+
+/// Starts a program and stops it again. Returns the version that it reports.
+fn try_program(
+    ctx: &mut SysContext<'_>,
+    of: PluginType,
+    program: &Program,
+) -> Result<String, Refusal> {
+    match of {
+        PluginType::Database => Ok(String::clone(&*ctx.lookup(&Probe(program.clone()))?)),
+        _ => Ok(probe::describe(ctx, of, program, &[])?.version),
+    }
 }
 
 fn is_name(name: &str) -> bool {
@@ -71,28 +143,46 @@ fn normal_version(text: &str) -> Option<String> {
     parse_version(text).map(|version| format!("v{version}"))
 }
 
-/// All registered plugins, sorted by name and version.
-pub fn all(ctx: &mut SysContext<'_>) -> Result<Vec<Program>, Refusal> {
+/// All registered plugins of a type, sorted by name and version.
+pub fn all(ctx: &mut SysContext<'_>, of: PluginType) -> Result<Vec<Program>, Refusal> {
     let mut all = Vec::new();
-    for child in ctx.txn.list(&folder(), ScanGuard::PointInTime)? {
-        all.extend(versions(ctx, &child.component)?);
+    for child in ctx.txn.list(&of.folder(), ScanGuard::PointInTime)? {
+        all.extend(versions(ctx, of, &child.component)?);
     }
     Ok(all)
 }
 
-fn versions(ctx: &mut SysContext<'_>, name: &str) -> Result<Vec<Program>, Refusal> {
+fn versions(ctx: &mut SysContext<'_>, of: PluginType, name: &str) -> Result<Vec<Program>, Refusal> {
     if ctx.namespace != NamespaceId::ROOT || !is_name(name) {
         return Ok(Vec::new());
     }
-    let Some(plugin) = ctx.txn.load::<Plugin>(&folder().with(name))? else {
+    let Some(plugin) = ctx.txn.load::<Plugin>(&of.folder().with(name))? else {
         return Ok(Vec::new());
     };
     let entries = plugin.versions.iter().cloned();
     Ok(entries.map(|entry| plugin_program(name, entry)).collect())
 }
 
-fn store(ctx: &mut SysContext<'_>, name: &str, mut programs: Vec<Program>) -> Result<(), Refusal> {
-    let name = folder().with(name);
+/// The plugin that a mount has chosen. Its version is in the normal form.
+pub(crate) fn registered(
+    txn: &mut Txn,
+    of: PluginType,
+    name: &str,
+    version: &str,
+) -> Result<Option<Program>, TxnError> {
+    let plugin = txn.load::<Plugin>(&of.folder().with(name))?;
+    let mut entries = plugin.iter().flat_map(|plugin| &plugin.versions);
+    let entry = entries.find(|entry| entry.version == version);
+    Ok(entry.map(|entry| plugin_program(name, entry.clone())))
+}
+
+fn store(
+    ctx: &mut SysContext<'_>,
+    of: PluginType,
+    name: &str,
+    mut programs: Vec<Program>,
+) -> Result<(), Refusal> {
+    let name = of.folder().with(name);
     if programs.is_empty() {
         return Ok(ctx.txn.delete(&name)?);
     }
@@ -121,33 +211,42 @@ fn new_revision(ctx: &SysContext<'_>) -> String {
 /// The plugin with exactly this version. An empty one names the plugin without a version.
 pub fn find(
     ctx: &mut SysContext<'_>,
+    of: PluginType,
     name: &str,
     version: &str,
 ) -> Result<Option<Program>, Refusal> {
     let version = normal_version(version);
-    let mut programs = versions(ctx, name)?.into_iter();
+    let mut programs = versions(ctx, of, name)?.into_iter();
     Ok(programs.find(|program| Some(&program.version) == version.as_ref()))
 }
 
 /// Like [`find`], but an empty version falls back to the highest.
-pub(crate) fn choose(
+pub fn choose(
     ctx: &mut SysContext<'_>,
+    of: PluginType,
     name: &str,
     version: &str,
 ) -> Result<Option<Program>, Refusal> {
-    match find(ctx, name, version)? {
-        None if version.is_empty() => Ok(versions(ctx, name)?.pop()),
+    match find(ctx, of, name, version)? {
+        None if version.is_empty() => Ok(versions(ctx, of, name)?.pop()),
         found => Ok(found),
     }
 }
 
-fn check(program: &Program) -> Result<(), Refusal> {
+fn check(ctx: &SysContext<'_>, of: PluginType, program: &Program) -> Result<(), Refusal> {
     if !is_name(&program.name) {
         let text = format!("must have at most {NAME_BYTES_MAX} letters, digits and `-_.`");
         return Err(Refusal::field("name", &text));
     }
-    check_supported("name", &program.name)?;
-    if database_plugins().any(|built_in| built_in == program.name) {
+    // Code that knows a kind by its name must never meet a plugin's mount with that name.
+    let is_built_in = if of == PluginType::Database {
+        check_supported("name", &program.name)?;
+        database_plugins().any(|built_in| built_in == program.name)
+    } else {
+        let mut names = ctx.kinds.iter().map(|kind| kind.name).chain(ALIASES);
+        names.any(|built_in| built_in == program.name)
+    };
+    if is_built_in {
         let text = "is that of a built-in plugin, which cannot be replaced; choose another name";
         return Err(Refusal::field("name", text));
     }
@@ -164,22 +263,30 @@ fn check(program: &Program) -> Result<(), Refusal> {
     program.check().map_err(|(field, why)| Refusal::field(field, why))
 }
 
-/// Registers a plugin, or replaces the one with its name and version, if it starts on this node.
-/// Without a version, it gets the one that it reports.
+/// Registers a plugin, or replaces the one with its name and version, if it starts: a database plugin on this node, and
+/// others on the leader. Without a version, it gets the one that it reports.
 ///
 /// # Errors
 /// [`Refusal::Invalid`] when a field is wrong or the plugin does not start.
-pub fn register(ctx: &mut SysContext<'_>, mut program: Program) -> Result<(), Refusal> {
+pub fn register(
+    ctx: &mut SysContext<'_>,
+    of: PluginType,
+    mut program: Program,
+) -> Result<(), Refusal> {
     ctx.require_root_namespace()?;
-    check(&program)?;
+    check(ctx, of, &program)?;
     program.sha256.make_ascii_lowercase();
     let wrong = || Refusal::field("version", "is not a valid semantic version, such as v1.2.3");
     program.version = normal_version(&program.version).ok_or_else(wrong)?;
-    if !ctx.txn.supports(FormatGate::DATABASE_PLUGINS)? {
+    let gate = match of {
+        PluginType::Database => FormatGate::DATABASE_PLUGINS,
+        _ => FormatGate::PLUGIN_MOUNTS,
+    };
+    if !ctx.txn.supports(gate)? {
         let text = "external plugins need a newer version of Holdfast on all nodes; finish the upgrade first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let reported = match ctx.lookup(&Probe(program.clone())) {
+    let reported = match try_program(ctx, of, &program) {
         Err(Refusal::Upstream(why)) => return Err(Refusal::Invalid(why)),
         // Development builds report texts that are not versions.
         reported => normal_version(&reported?).unwrap_or_default(),
@@ -191,9 +298,9 @@ pub fn register(ctx: &mut SysContext<'_>, mut program: Program) -> Result<(), Re
         return Err(Refusal::field("version", &text));
     }
     let name = program.name.clone();
-    let mut programs = versions(ctx, &name)?;
+    let mut programs = versions(ctx, of, &name)?;
     let is_full = programs.is_empty()
-        && ctx.txn.has_at_least(&folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?;
+        && ctx.txn.has_at_least(&of.folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?;
     programs.retain(|other| other.version != program.version);
     if is_full || programs.len() >= PLUGIN_VERSIONS_MAX {
         return Err(Refusal::Invalid(format!(
@@ -202,33 +309,38 @@ pub fn register(ctx: &mut SysContext<'_>, mut program: Program) -> Result<(), Re
     }
     program.revision = new_revision(ctx);
     programs.push(program);
-    store(ctx, &name, programs)
+    store(ctx, of, &name, programs)
 }
 
-/// Removes the plugin that [`find`] finds, if there is one.
-pub fn deregister(ctx: &mut SysContext<'_>, name: &str, version: &str) -> Result<(), Refusal> {
-    let Some(found) = find(ctx, name, version)? else {
-        return Ok(());
+/// Removes and returns the plugin that [`find`] finds.
+pub fn deregister(
+    ctx: &mut SysContext<'_>,
+    of: PluginType,
+    name: &str,
+    version: &str,
+) -> Result<Option<Program>, Refusal> {
+    let Some(found) = find(ctx, of, name, version)? else {
+        return Ok(None);
     };
-    let mut programs = versions(ctx, name)?;
+    let mut programs = versions(ctx, of, name)?;
     programs.retain(|other| other.version != found.version);
-    store(ctx, name, programs)
+    store(ctx, of, name, programs).map(|()| Some(found))
 }
 
 /// Makes all nodes replace their processes of a plugin. Returns whether it is registered.
 ///
 /// # Errors
-/// [`Refusal::Upstream`] when one of its versions does not start on this node. Nothing is replaced then.
-pub fn reload(ctx: &mut SysContext<'_>, name: &str) -> Result<bool, Refusal> {
-    let mut programs = versions(ctx, name)?;
+/// [`Refusal::Upstream`] when one of its versions does not start. Nothing is replaced then.
+pub fn reload(ctx: &mut SysContext<'_>, of: PluginType, name: &str) -> Result<bool, Refusal> {
+    let mut programs = versions(ctx, of, name)?;
     if programs.is_empty() {
         return Ok(false);
     }
     for program in &mut programs {
-        ctx.lookup(&Probe(program.clone()))?;
+        try_program(ctx, of, program)?;
         program.revision = new_revision(ctx);
     }
-    store(ctx, name, programs).map(|()| true)
+    store(ctx, of, name, programs).map(|()| true)
 }
 
 #[cfg(test)]

@@ -500,8 +500,11 @@ pub(crate) fn alias_key(kind: &str, name: &str) -> String {
     }
 }
 
+/// External plugins are written for Vault, which ignores case in all aliases. Otherwise another spelling of a name would
+/// evade the user's disabled entity.
 pub(crate) fn ignores_case(kind: &str) -> bool {
-    ["userpass", "ldap", "github", "kerberos", "radius", "token"].contains(&kind)
+    !["approle", "aws", "azure", "cert", "device", "gcp", "jwt", "kubernetes", "oidc"]
+        .contains(&kind)
 }
 
 /// A random id in the form of a UUID.

@@ -3,7 +3,7 @@
 //! - The settings are an encrypted record, because a host without keys can write system rows. Each node keeps a copy of
 //!   what it last read, for the time in which it is sealed.
 //! - They describe the network around the running cluster, so those in a snapshot are never used. After a restore, the
-//!   nodes put their copies back. `core/create_update.rs` and `core/mount_retention.rs` have the exceptions.
+//!   nodes put their copies back. `core/create_update.rs`, `core/mount_retention.rs` and `host/plugin_catalog.rs` have the exceptions.
 
 use crate::ca::tls_names::check_tls_names;
 use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
@@ -12,7 +12,7 @@ use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
-use holdfast_core::{Core, create_update, mount_retention};
+use holdfast_core::{Core, create_update, mount_retention, plugin_catalog};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -48,6 +48,7 @@ pub static ROUTES: &[Route] = &[Route::new(
         public("read_lease_regions", FieldKind::TextList, "Regions whose nodes hold read leases."),
         public(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
         public(mount_retention::SETTING, FieldKind::Duration, "How long a mount that is disabled from now on can be undeleted. 0 erases its data at once."),
+        public(plugin_catalog::SANDBOX_SETTING, FieldKind::Boolean, "Keep database plugins from the node's files, like all other plugins. Running ones are replaced at their next use."),
         public("allow_lockout", FieldKind::Boolean, "Make the change although the node would then reject this request. It is not stored."),
         public("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
     ],
@@ -139,7 +140,7 @@ impl ClusterSettings {
         let mut changes: Vec<(&str, _)> =
             given.map(|(name, value)| (name, value.to_json())).collect();
         for name in fields.texts("unset").unwrap_or_default() {
-            let text = "must name settings such as tls_names or read_leases, other than display_name, holder_address, deleted_mount_retention and vault_create_update, that this request does not set";
+            let text = "must name settings such as tls_names or read_leases, other than display_name, holder_address, deleted_mount_retention, sandbox_database_plugins and vault_create_update, that this request does not set";
             let default = defaults.get(name).filter(|_| !fields.has(name));
             changes.push((name, default.ok_or_else(|| Refusal::field("unset", text))?.clone()));
         }
@@ -324,6 +325,7 @@ fn shown(txn: &mut Txn, revision: &SettingsRevision, display_name: &str) -> Resu
     }
     shown["display_name"] = display_name.into();
     shown[create_update::SETTING] = create_update::is_as_vault(txn)?.into();
+    shown[plugin_catalog::SANDBOX_SETTING] = plugin_catalog::sandboxes_databases(txn)?.into();
     Ok(Reply::json(shown))
 }
 
@@ -353,6 +355,9 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     if let Some(as_vault) = call.fields.boolean(create_update::SETTING) {
         create_update::set(ctx.txn, as_vault)?;
+    }
+    if let Some(is_on) = call.fields.boolean(plugin_catalog::SANDBOX_SETTING) {
+        plugin_catalog::set_database_sandbox(ctx.txn, is_on)?;
     }
     if let Some(retention) = call.fields.duration(mount_retention::SETTING) {
         if retention > mount_retention::RETENTION_MAX || retention.subsec_nanos() > 0 {

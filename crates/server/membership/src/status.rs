@@ -156,6 +156,7 @@ pub fn member_facts(barrier: &Barrier, status: &ReplicaStatus) -> Vec<HaMember> 
                 staleness_ms: view.staleness_ms,
                 clock_wrong: view.clock_wrong,
                 audit_failing: view.audit_failing,
+                lacks_plugin: Some(view.lacks_plugin),
             }),
         }
     };

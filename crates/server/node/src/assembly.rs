@@ -99,8 +99,9 @@ impl Assembly {
         host.adopt(self.background.spawn(task));
     }
 
-    /// Stops the background tasks, then consensus.
+    /// Stops the plugins of mounts, the background tasks, and then consensus.
     pub async fn stop(mut self) {
+        self.service.core().plugins.stop().await;
         self.background.shutdown().await;
         self.consensus.shutdown().await;
     }

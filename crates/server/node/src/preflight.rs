@@ -211,7 +211,7 @@ impl Preflight {
             if let Err(error) = check_secret_file(path) {
                 self.fail(key, &error);
             }
-        } else if name.ends_with("_file") || name == "library" || key == "plugins.directory" {
+        } else if name.ends_with("_file") || name == "library" || key.starts_with("plugins.") {
             if let Err(error) = access(path, Access::READ_OK) {
                 self.errors.push(format!("{key}: cannot read {text}: {error}"));
             }

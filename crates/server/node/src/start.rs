@@ -403,7 +403,7 @@ async fn start_node(
     let vault_metrics = config.telemetry.vault_metrics;
     let outbound = config.outbound.clone();
     let holders = config.holders.clone();
-    let plugin_directory = config.plugins.directory.clone();
+    let plugins = config.plugins.clone();
     let audit_directories = config.audit.allowed_directories.clone();
     let process = crate::process::OwnProcess(config.clone());
     let unseal_from_peers = config.cluster.unseal_from_peers;
@@ -420,7 +420,7 @@ async fn start_node(
             .with_audit_directories(audit_directories)
             .with_wait_limits(wait_limits)
             .with_vault_metrics(vault_metrics)
-            .with_plugins(plugin_directory)
+            .with_plugins(plugins)
             .with_holders(holders, unseal_from_peers)
             .with_non_voters(non_voters)
             .with_process(process)

@@ -21,11 +21,12 @@ use holdfast_backup::destination::BackupDestination;
 use holdfast_backup::download;
 use holdfast_backup::restore::jobs_after_restore;
 use holdfast_backup::snapshots::Snapshots;
-use holdfast_barrier::{Barrier, RELAYED};
+use holdfast_barrier::{Barrier, PLUGIN_CALL, RELAYED};
 use holdfast_ceremonies::holders::relay::{self, CeremonyHost, PeerProgress};
 use holdfast_ceremonies::holders::webhook::{self, HolderSettings, HolderWebhook};
 use holdfast_ceremonies::keyring;
 use holdfast_connectors::outbound::Rules;
+use holdfast_connectors::plugin::PluginSettings;
 use holdfast_contract::{Incoming, KeyModules, Kind, Kinds, NodeSettings, Refusal, Reply};
 use holdfast_core::fair_queue::FairQueue;
 use holdfast_core::load::Load;
@@ -69,7 +70,8 @@ pub struct NodeService {
 
 fn all_kinds(more: &[&'static Kind]) -> Kinds {
     let builtin = [&sys::SYSTEM, &holdfast_access::TOKENS, &holdfast_identity::IDENTITY];
-    Kinds::new([&builtin, holdfast_engines::KINDS, holdfast_auth::KINDS, more].concat())
+    let plugins = holdfast_host::plugin_mounts::KINDS;
+    Kinds::new([&builtin, holdfast_engines::KINDS, holdfast_auth::KINDS, plugins, more].concat())
 }
 
 /// The OpenAPI document that a node would serve.
@@ -175,10 +177,10 @@ impl NodeService {
         self
     }
 
-    /// Lets the root namespace run the registered plugins in this directory.
+    /// Lets the root namespace run the registered plugins.
     #[must_use]
-    pub fn with_plugins(mut self, directory: Option<PathBuf>) -> Self {
-        self.core.plugins = holdfast_core::outbound::plugins(&self.core.barrier, directory);
+    pub fn with_plugins(mut self, settings: PluginSettings) -> Self {
+        self.core.plugins = holdfast_core::outbound::plugins(&self.core.barrier, settings);
         self
     }
 
@@ -469,8 +471,11 @@ impl CeremonyHost for NodeService {
 }
 
 impl PeerHandler for NodeService {
-    fn handle(&self, _from: NodeId, question: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
+    fn handle(&self, from: NodeId, question: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
         Box::pin(async move {
+            if question.starts_with(PLUGIN_CALL) {
+                return self.core.plugins.answer_peer(from, &question).await;
+            }
             match question.strip_prefix(RELAYED) {
                 Some(relayed) => relay::answer(self, relayed).await,
                 None if question.starts_with(download::FILE_PART) => {

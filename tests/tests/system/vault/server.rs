@@ -14,18 +14,23 @@ const ISOLATED: &str = "HOLDFAST_TEST_IS_ISOLATED";
 /// A Vault development server.
 pub(crate) struct Vault {
     pub(crate) address: String,
-    pub(super) root: Http,
+    pub(crate) root: Http,
     _process: Process,
     pub(super) home: TempDir,
 }
 
 impl Vault {
     pub(crate) async fn start(programs: &Path) -> Self {
+        Self::start_with(programs, &[]).await
+    }
+
+    pub(crate) async fn start_with(programs: &Path, arguments: &[String]) -> Self {
         let home = TempDir::new().expect("a directory");
         let listen = format!("127.0.0.1:{}", free_port());
         let mut command = program(&programs.join("vault"), home.path());
         command
             .args(["server", "-dev", "-dev-no-store-token", "-log-level=error"])
+            .args(arguments)
             .arg(format!("-dev-listen-address={listen}"))
             .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
             .stdout(Stdio::null());

@@ -2,8 +2,9 @@
 
 use super::role::Account;
 use super::settings::Connection;
-use holdfast_connectors::database::plugin::{Database, NewAccount, Program};
+use holdfast_connectors::database::plugin::{Database, NewAccount};
 use holdfast_connectors::database::{Action, Error, Server, Task, Warning};
+use holdfast_connectors::plugin::Program;
 use holdfast_contract::{
     BoxFuture, Context, Lookup, LookupError, PluginEntry, Refusal, Reply, Work,
 };

@@ -51,6 +51,9 @@ fn run(
     let mut record = (*valid.record).clone();
     let bounds = if let Some(issuer) = &valid.record.issuer {
         let (bounds, period_s) = issuer_bounds(ctx, issuer)?;
+        if let (Some(issuer), Some(proof)) = (&mut record.issuer, ctx.lookups.lease_data()) {
+            issuer.proof = proof;
+        }
         // A role whose period was shortened or removed must not leave tokens that live for ever.
         record.period_s = record.period_s.min(period_s);
         bounds

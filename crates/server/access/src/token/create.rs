@@ -343,7 +343,7 @@ pub fn create_login_token(
         lifetime,
         created_ms,
         num_uses: settings.num_uses,
-        renewable: !batch,
+        renewable: !batch && (mount.plugin.is_none() || !issuer.proof.is_empty()),
         entity_id,
         bound_cidrs: settings.bound_cidrs,
         issuer: Some(issuer),

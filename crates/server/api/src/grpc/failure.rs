@@ -77,6 +77,7 @@ fn reason(refusal: &Refusal) -> &'static str {
         Refusal::Sealed => "SEALED",
         Refusal::Unavailable(_)
         | Refusal::Commit(CommitError::Conflict | CommitError::Unavailable(_)) => "UNAVAILABLE",
+        Refusal::Plugin(_) => "PLUGIN_ERROR",
         Refusal::Upstream(_) => "UPSTREAM_FAILED",
         Refusal::Commit(CommitError::Unknown(_)) => "OUTCOME_UNKNOWN",
         Refusal::Internal(_) | Refusal::Waiting => "INTERNAL",

@@ -11,10 +11,11 @@ use holdfast_request::Answer;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderName, HeaderValue, Response, StatusCode};
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value as Json, json};
+use std::borrow::Cow;
 
 const USUAL_BODY_BYTES: usize = 1024;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -75,7 +76,7 @@ pub(crate) fn refusal(refusal: Refusal) -> Response<Bytes> {
 }
 
 struct Rendered {
-    headers: Vec<(&'static str, String)>,
+    headers: Vec<(Cow<'static, str>, String)>,
     status: u16,
     kind: HeaderValue,
     body: Vec<u8>,
@@ -142,7 +143,10 @@ fn refused(refusal: &Refusal, answer: &Answer) -> Rendered {
     };
     let index = matches!(refusal, Refusal::Gone(_)).then_some(answer.index).flatten();
     Rendered {
-        headers: Vec::new(),
+        headers: match refusal {
+            Refusal::Plugin(refused) => refused.headers.clone(),
+            _ => Vec::new(),
+        },
         status: codes.http,
         kind: JSON,
         body,
@@ -162,7 +166,9 @@ fn finish(rendered: Rendered) -> Response<Bytes> {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CONTENT_SECURITY_POLICY, CONTENT_POLICY);
     for (name, value) in rendered.headers {
-        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
+        if let Ok(name) = HeaderName::from_bytes(name.as_bytes())
+            && let Ok(value) = HeaderValue::from_bytes(value.as_bytes())
+        {
             headers.insert(name, value);
         }
     }

@@ -75,7 +75,7 @@ pub(crate) async fn compare(
     let mut comparison = StateComparison {
         saved: core.barrier.begin_in_whole(file).map_err(not_opened)?,
         live: core.begin(Freshness::Linearizable, READ_TIME).await?,
-        kinds: Kinds::new(core.kinds.iter().collect()),
+        kinds: core.kinds.clone(),
         budget: COMPARED_MAX,
         found: Differences::default(),
         renewed: Vec::new(),

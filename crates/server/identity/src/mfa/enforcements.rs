@@ -151,7 +151,9 @@ fn check_conditions(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal
         }
     }
     for kind in given("auth_method_types") {
-        if kind != "token" && ctx.kinds.find(Class::Auth, kind, "").is_none() {
+        // The token store, and external plugins.
+        let is_mounted = mounts.iter().any(|mount| mount.is_auth() && mount.kind == *kind);
+        if !is_mounted && ctx.kinds.find(Class::Auth, kind, "").is_none() {
             return refuse("auth_method_types", "auth method type");
         }
     }

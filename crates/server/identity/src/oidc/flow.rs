@@ -155,7 +155,7 @@ impl Failure {
             } else {
                 format!("Bearer error=\"{}\"", self.error)
             };
-            reply.headers.push(("www-authenticate", scheme));
+            reply.headers.push(("www-authenticate".into(), scheme));
         }
         reply
     }

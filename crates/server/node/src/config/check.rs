@@ -5,6 +5,7 @@ use holdfast_membership::settings::holder_address;
 use holdfast_types::limits::NODES_MAX;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::path::Path;
 
 impl Config {
     /// Validates the values.
@@ -38,6 +39,7 @@ impl Config {
             return refuse("cluster.members.peer_addr", "must be HOST:PORT");
         }
         self.check_voters()?;
+        self.check_plugin_paths()?;
         crate::certificates::check_names(self)?;
         self.outbound.check_proxy()?;
         let Some(member) = self.member() else {
@@ -132,6 +134,37 @@ impl Config {
         }
         if !(0.0..=1.0).contains(&telemetry.trace_share) {
             return Err(("telemetry.trace_share", "must be 0 to 1"));
+        }
+        Ok(())
+    }
+
+    /// A path of the sandbox must not give plugins what it is there to protect.
+    fn check_plugin_paths(&self) -> Result<(), ConfigError> {
+        let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let api_key = match &self.api.tls {
+            TlsChoice::Files(files) => Some(&files.key_file),
+            _ => None,
+        };
+        let own = [
+            Some(&self.node.data_dir),
+            Some(&self.peer.key_file),
+            self.peer.ca_key_file.as_ref(),
+            api_key,
+        ];
+        for (key, paths) in [
+            ("plugins.readable_paths", &self.plugins.readable_paths),
+            ("plugins.writable_paths", &self.plugins.writable_paths),
+        ] {
+            for path in paths {
+                if let Some(own) =
+                    own.iter().flatten().find(|own| real(own).starts_with(real(path)))
+                {
+                    let (path, own) = (path.display(), own.display());
+                    let message =
+                        format!("{path} contains the node's own {own}; name a narrower path");
+                    return Err(ConfigError::Value { key, message });
+                }
+            }
         }
         Ok(())
     }

@@ -21,6 +21,7 @@ use environment::Environment;
 use holdfast_bootstrap::NodeAddress;
 use holdfast_ceremonies::holders::webhook::HolderSettings;
 use holdfast_connectors::outbound::{ProxyError, Rules};
+use holdfast_connectors::plugin::PluginSettings;
 use holdfast_connectors::seal::Seal;
 use holdfast_request::{Compatibility, NamespaceLimits};
 use holdfast_types::{NodeId, parse_duration};
@@ -75,9 +76,9 @@ pub struct Config {
     /// How key holders are called. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub holders: HolderSettings,
-    /// External database plugins.
+    /// External plugins.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub plugins: PluginSection,
+    pub plugins: PluginSettings,
     /// Game days.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gameday: GameDaySection,
@@ -339,15 +340,6 @@ pub struct GameDaySection {
     pub allow_faults: bool,
 }
 
-/// Plugins are registered through the API, but only the operator chooses their directory.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PluginSection {
-    /// Directory with the binaries of external database plugins. Every node needs the same files.
-    /// Without it, no plugin runs on this node.
-    pub directory: Option<PathBuf>,
-}
-
 /// Snapshots are scheduled through the API, but only the operator chooses their directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -510,6 +502,8 @@ impl Config {
         paths.extend(&mut self.peer.ca_key_file);
         paths.extend(&mut self.outbound.proxy_credentials_file);
         paths.extend(&mut self.plugins.directory);
+        paths.extend(&mut self.plugins.readable_paths);
+        paths.extend(&mut self.plugins.writable_paths);
         paths.extend(&mut self.holders.webhook_url_file);
         paths.extend(&mut self.holders.webhook_ca_file);
         paths.extend(&mut self.snapshots.directory);

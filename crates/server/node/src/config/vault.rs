@@ -41,7 +41,7 @@ const KEYS: &[(&str, &str)] = &[
     ("log_format", "log.format"),
     ("log_level", "log.level"),
     ("max_lease_ttl", "no key; tune each mount"),
-    ("plugin_directory", "plugins.directory, for databases"),
+    ("plugin_directory", "plugins.directory"),
     ("seal", "[[seal]]"),
     ("storage", "[node]; the only storage is Raft"),
     ("storage.node_id", "node.id, an integer"),

@@ -1,5 +1,5 @@
-//! Background work of the leader: revokes expired tokens and leases, runs jobs, and deletes the
-//! data of removed mounts. Secrets sync is in `sync`.
+//! Background work of the leader: revokes expired tokens and leases, runs jobs, starts plugins, and
+//! deletes the data of removed mounts. Secrets sync is in `sync`.
 //!
 //! Due entries of the expiry index determine the work. Tokens and lockouts are handled together in
 //! one transaction. Leases and jobs may call other systems, so each is a separate task. The number
@@ -120,6 +120,7 @@ pub(crate) async fn run_leader(core: &Core, leads: impl Fn() -> bool + Send + Sy
             failures::supervise(core, "sync", || sync::run_sync(core, &leads)),
             failures::supervise(core, "sweep", || token_remains::run_sweeps(core, &leads)),
             failures::supervise(core, "restore", || jobs_after_restore::run_repairs(core, &leads)),
+            failures::supervise(core, "plugins", || core.plugins.run_program_checks()),
             failures::supervise(core, "hourly", || run_hourly(core, &leads))
         );
     };
@@ -152,9 +153,16 @@ async fn run_due(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
     let mut running = FuturesUnordered::new();
     let mut running_tasks = BTreeMap::new();
     let mut positions = Positions::default();
+    let mut plugins_due = Instant::now();
     loop {
         let mut wait = IDLE_INTERVAL;
         if leads() {
+            if plugins_due <= Instant::now() {
+                plugins_due = Instant::now() + IDLE_INTERVAL;
+                if let Err(error) = core.plugins.start_missing() {
+                    tracing::warn!(%error, "cannot start the plugins of mounts, will retry");
+                }
+            }
             let mut tasks = Vec::new();
             let done = collect_due(core, &running_tasks, &mut positions, &mut tasks);
             match done.await {

@@ -12,6 +12,7 @@ use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_ceremonies::keyring;
 use holdfast_contract::{MountEntry, Namespace, Refusal, SysContext, mounts, namespaces};
 use holdfast_core::mount_copies;
+use holdfast_host::plugin_mounts::fence;
 use holdfast_lease::{jobs, leases};
 use holdfast_types::{Class, MountId, NamespaceId};
 use zeroize::Zeroizing;
@@ -157,6 +158,9 @@ fn mount_step(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<b
     if !leases::exist(txn, namespace, mount, REMOVED)? {
         if retained_mounts::load(txn, namespace, mount)?.is_some() {
             txn.delete(&entry(namespace, mount))?;
+        } else if namespace == NamespaceId::ROOT && fence::is_claimed(txn, mount)? {
+            // Its plugin may still write.
+            return Ok(false);
         } else if !remove_aliases(txn, namespace, mount)? {
             delete_data(txn, namespace, mount)?;
         }

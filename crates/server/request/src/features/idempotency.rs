@@ -84,6 +84,8 @@ pub(crate) enum Sequel {
     Response,
     /// Work that begins with this commit.
     MoreWork,
+    /// The call of a plugin. Its admission takes the key, although it may write nothing.
+    PluginCall,
     /// Work that no commit precedes, such as a node action.
     Action,
     /// A change in another system, after which the request is evaluated again.
@@ -134,6 +136,11 @@ fn unknown_for_good(why: &str) -> Refusal {
 fn used_up() -> Refusal {
     let text = "nothing was written, and the Idempotency-Key is used up or past its deadline; try again with a new one";
     Refusal::Unavailable(text.to_owned())
+}
+
+/// The error of a request that has taken its key, if it has one, and then did nothing.
+pub(crate) fn after_unused_mark(request: &Request, why: String) -> Refusal {
+    Refusal::Unavailable(if has_key(request) { format!("{why}: {}", used_up()) } else { why })
 }
 
 pub(crate) fn has_key(request: &Request) -> bool {
@@ -335,7 +342,8 @@ impl KeyedEvaluation<'_> {
     }
 
     fn writes(&self, txn: &Txn) -> bool {
-        self.result.is_ok() && (txn.has_writes() || self.sequel == Sequel::ExternalChange)
+        let changes = matches!(self.sequel, Sequel::ExternalChange | Sequel::PluginCall);
+        self.result.is_ok() && (txn.has_writes() || changes)
     }
 
     fn mark(&self, txn: &Txn) -> Result<Option<AttemptMark>, Refusal> {

@@ -12,6 +12,7 @@ pub(crate) mod leases;
 pub(crate) mod lockout;
 pub(crate) mod login;
 pub(crate) mod migration;
+pub(crate) mod plugins;
 pub(crate) mod quotas;
 pub(crate) mod self_lockout;
 pub(crate) mod wrapping;

@@ -2,7 +2,8 @@
 //!
 //! - The record of a request is durable before its first lookup, commit or refusal; otherwise the
 //!   request fails and changes nothing. The record of the response is durable before it is sent.
-//!   If the response is all that is left to do, both records are written together.
+//!   If the response is all that is left to do, both records are written together. Only a plugin's
+//!   check for existence comes first, because the record says whether the request creates.
 //! - Every transaction reads the settings, so no change commits on a node that does not know a new
 //!   device yet.
 //! - Operators can replace devices, seal the cluster, transfer leadership and read metrics even if
@@ -52,7 +53,7 @@ pub(super) struct Trail {
     generation: u64,
     copies: Vec<Copy>,
     /// An evaluation wrote something.
-    writes: bool,
+    pub(super) writes: bool,
     /// The result does not depend on the records.
     exempt: bool,
     /// What the records say. `None` once a part of the request is committed, which makes it final.

@@ -59,7 +59,7 @@ pub(super) fn authorize(
     };
     if let Some(result) = &mut audited {
         result.creates = matches!(exists, Ok(false));
-        if acl.is_root() {
+        if acl.is_root() && !ctx.lookups.is_waiting() {
             result.granting.push("root".to_owned());
             return Ok(ControlGroup::default());
         }
@@ -87,9 +87,11 @@ pub(super) fn authorize(
         Ok(true) => permit(&capabilities(call.operation)[..1])?,
         Ok(false) => permit(&[Create])?,
         Err(Refusal::Txn(fault)) => return Err(fault.into()),
-        // The path is invalid. Only callers who may write there learn why.
+        // The path is invalid, or a plugin must be asked. Only callers who may write there get that far.
         Err(refusal) => {
-            permit(capabilities(call.operation))?;
+            permit(capabilities(call.operation))
+                .inspect_err(|_| drop(ctx.lookups.take_waiting()))?;
+            ctx.lookups.precedes_audit = ctx.lookups.is_waiting();
             return Err(refusal);
         }
     };

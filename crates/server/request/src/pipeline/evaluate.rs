@@ -1,7 +1,7 @@
 //! Evaluates a request in a transaction: route, authenticate, authorize, run the handler.
 
 use super::authorize::{authorize, capabilities};
-use super::steps::{self, Access};
+use super::steps::{self, Access, AdmittedCall};
 use crate::service::NodeService;
 use crate::sys;
 use holdfast_access::{Acl, TokenRecord, acl_of_caller, tokens};
@@ -58,6 +58,8 @@ pub(super) enum Next {
     CreateLease(LeaseId),
     /// Revoke the credentials of ended leases.
     RevokeLeases(Vec<(MountId, String)>),
+    /// Call the external plugin of the mount.
+    CallPlugin(Box<AdmittedCall>),
     /// Wait for a second transaction on this mount.
     Share(MountId, Box<SharedStep>),
     /// Send events.
@@ -200,7 +202,7 @@ impl Evaluation<'_, '_> {
         if !fits_mount(self.seen.request, kind, &rest) {
             return Err(self.unrouted(WRONG_MOUNT_TYPE)?.into());
         }
-        let routes = steps::routes(self.txn, self.seen.request, kind, &rest)?;
+        let routes = steps::routes(self.txn, self.seen.request, (&mount, kind), &rest)?;
         let matched = match route_call(routes, self.seen.request.operation, &rest) {
             Ok(matched) => matched,
             Err(refusal) => {
@@ -213,7 +215,11 @@ impl Evaluation<'_, '_> {
         self.seen.is_login = kind.class == Class::Auth
             && matched.route.guard == Guard::Open
             && self.seen.effect != Effect::Read;
-        let needed = needed_freshness(&matched, self.seen.request.freshness);
+        // No commit verifies what was read before a plugin acts, and any of its operations can change something.
+        let needed = match mount.plugin {
+            Some(_) => Freshness::Linearizable,
+            None => needed_freshness(&matched, self.seen.request.freshness),
+        };
         if self.begun != needed && self.begun != Freshness::Linearizable {
             return Err(Stop::Freshness(needed));
         }

@@ -41,7 +41,7 @@ use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
 use holdfast_barrier::{Contended, Freshness, Txn, Unseal};
 use holdfast_contract::{
-    Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, Work, is_revocation,
+    Effect, Incoming, Kind, Lookups, MountEntry, NodeAction, Refusal, Reply, Work, is_revocation,
 };
 use holdfast_core::metrics::{self, Counted};
 use holdfast_core::request::Request;
@@ -275,10 +275,15 @@ impl NodeService {
             };
             state.mount_type = evaluated.mount_type;
             state.trail.policy_result = None;
+            state.trail.writes |= matches!(evaluated.next, Next::CallPlugin(_))
+                && request.operation.usual_effect() == Effect::Write;
             match steps::after_commit(self, request, evaluated, &mut totals, &mut state.disclosed)
                 .await?
             {
-                Then::Respond(reply) => return Ok(reply),
+                Then::Respond(reply) => {
+                    state.index = totals.index.or(state.index);
+                    return Ok(reply);
+                }
                 Then::NextPart(made) => progress = made,
                 Then::CarryOut(approved) => {
                     return Box::pin(self.carry_out(&approved, state)).await;
@@ -309,8 +314,7 @@ impl NodeService {
                 let Some(stopped) =
                     steps::before_lookup(self, &mut txn, &seen, work, state.effects)
                 else {
-                    self.audit_request(&mut state.trail, &mut txn, &seen, Recorded::First(None))
-                        .await?;
+                    self.audit_lookup(&mut state.trail, &mut txn, &seen, lookups).await?;
                     return retry(Retry::Lookup(seen.namespace.id, seen.mount));
                 };
                 drop(lookups.take_waiting());
@@ -353,6 +357,20 @@ impl NodeService {
         state.effects.has_committed |= is_keyed;
         let reply = idempotent.map_or(Ok(None), |write| write.response(self.barrier(), index))?;
         Ok(Outcome::Committed(reply.map_or(evaluated, |reply| seen.result(reply))))
+    }
+
+    /// Audits the request before a lookup, unless its authorization waits for that.
+    async fn audit_lookup(
+        &self,
+        trail: &mut Trail,
+        txn: &mut Txn,
+        seen: &Seen<'_>,
+        lookups: &mut Lookups,
+    ) -> Result<(), Refusal> {
+        if lookups.precedes_audit {
+            return Ok(());
+        }
+        self.audit_request(trail, txn, seen, Recorded::First(None)).await
     }
 
     /// Audits the request, and records a refusal. Returns false if that needs linearizable state.

@@ -5,23 +5,26 @@ pub(super) use crate::features::anomalies::Access;
 pub(super) use crate::features::idempotency::{KeyedCommit, check_action};
 pub(super) use crate::features::leases::find_correctable;
 pub(super) use crate::features::leases::ids::follow_move;
+pub(super) use crate::features::plugins::AdmittedCall;
 pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
 use crate::background::read_times::ReadTimes;
 use crate::features::idempotency::{self, KeyedEvaluation, Prepared, Sequel};
 use crate::features::{
-    approvals, capabilities, disk_full, events, leases, lockout, login, self_lockout, wrapping,
+    approvals, capabilities, disk_full, events, leases, lockout, login, plugins, self_lockout,
+    wrapping,
 };
 use crate::service::NodeService;
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
-    Call, Effect, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
-    SecretRead, SysContext, Work, mounts,
+    Call, Effect, Fields, FollowUp, Guard, Kind, Matched, MountEntry, Operation, PluginGuard,
+    Progress, Refusal, Reply, Route, SecretRead, SysContext, Work, mounts,
 };
 use holdfast_core::request::{Request, authenticate};
 use holdfast_core::{Core, migration, outbound, suspension};
+use holdfast_host::plugin_mounts;
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId, TxnId};
 use std::collections::BTreeSet;
@@ -40,9 +43,12 @@ pub(super) fn before_routing(
 pub(super) fn routes(
     txn: &mut Txn,
     request: &Request,
-    kind: &Kind,
+    (mount, kind): (&MountEntry, &Kind),
     path: &CanonPath,
 ) -> Result<&'static [&'static [Route]], Refusal> {
+    if let Some(plugin) = &mount.plugin {
+        return Ok(plugin_mounts::routes(plugin, &request.client, request.operation, path));
+    }
     if (request.operation, kind.name, path.as_str()) == (Operation::Read, "cubbyhole", "response")
         && let Some(token) = &request.token
         && holdfast_access::find_wrapping_token(txn, token)?.is_some()
@@ -98,9 +104,11 @@ pub(super) fn after_handler(
     {
         login::add_identity(auth, identity);
     }
-    let next = follow_up(ctx, &request.path, call, &mut reply)?;
+    let next = follow_up(ctx, seen, route, call, &mut reply)?;
     let is_pending = matches!(next, Next::CreateLease(_));
-    let issues_lease = is_pending || reply.lease.is_some();
+    // What a plugin returns is not known yet, and any of its reads can give a secret.
+    let reads_plugin = matches!(next, Next::CallPlugin(_)) && call.operation == Operation::Read;
+    let issues_lease = is_pending || reads_plugin || reply.lease.is_some();
     outbound::note(ctx, route, call.operation, issues_lease)?;
     let accesses = accesses(ctx, seen, call, &reply, issues_lease);
     if request.client.wrap_ttl.is_some() {
@@ -118,7 +126,8 @@ pub(super) fn after_handler(
 /// Does what a handler's reply asks for, as far as it belongs to the same transaction.
 fn follow_up(
     ctx: &mut SysContext<'_>,
-    path: &CanonPath,
+    seen: &Seen<'_>,
+    route: &Route,
     call: &Call,
     reply: &mut Reply,
 ) -> Result<Next, Refusal> {
@@ -126,7 +135,7 @@ fn follow_up(
         None => Next::Nothing,
         Some(FollowUp::Login(login)) => {
             let codes = Codes::from_headers(ctx.client);
-            login::token(ctx, *login, path, &codes, reply)?;
+            login::token(ctx, *login, &seen.request.path, &codes, reply)?;
             migration::note_write(ctx, call.operation)?;
             Next::Nothing
         }
@@ -135,6 +144,20 @@ fn follow_up(
             leases::issue::lease(ctx, *lease, call, reply)?.map_or(Next::Nothing, Next::CreateLease)
         }
         Some(FollowUp::Revoke(leases)) => Next::RevokeLeases(leases),
+        Some(FollowUp::CallPlugin(request)) => Next::CallPlugin(Box::new(AdmittedCall {
+            mount: seen.mount.clone().ok_or(Refusal::Internal("call without a mount"))?,
+            guard: PluginGuard::of(route.guard),
+            caller: seen.caller.clone(),
+            has_limited_uses: ctx.caller.is_some_and(|caller| caller.last_use)
+                || seen.token.as_ref().is_some_and(|token| token.num_uses > 0),
+            call: Call {
+                operation: call.operation,
+                path: call.path.clone(),
+                params: Vec::new(),
+                fields: Fields::default(),
+            },
+            request,
+        })),
         Some(FollowUp::Share(step)) => Next::Share(ctx.mount.id, Box::new(step)),
         Some(FollowUp::Subscribe(subscription)) => Next::Subscribe(subscription),
         Some(FollowUp::CarryOut(token)) => {
@@ -239,6 +262,7 @@ pub(super) fn before_commit(
     }
     let sequel = result.as_ref().map_or(Sequel::Response, |done| match done.next {
         Next::Act(..) | Next::CarryOut(_) => Sequel::Action,
+        Next::CallPlugin(_) => Sequel::PluginCall,
         Next::Nothing if !done.reply.again => Sequel::Response,
         _ => Sequel::MoreWork,
     });
@@ -312,6 +336,8 @@ pub(super) struct Totals {
     sum: usize,
     warnings: BTreeSet<String>,
     failure: Option<Refusal>,
+    /// The index for the response, if it is later than that of the commit.
+    pub(super) index: Option<u64>,
 }
 
 /// How a request goes on after a commit.
@@ -357,6 +383,11 @@ pub(super) async fn after_commit(
         Next::CreateLease(id) => {
             Box::pin(leases::create_lease(&service.core, &namespace, id, request, &mut reply))
                 .await?;
+        }
+        Next::CallPlugin(admitted) => {
+            let (answered, index) =
+                Box::pin(plugins::call(&service.core, request, *admitted)).await?;
+            (reply, totals.index) = (answered, Some(index));
         }
         Next::Share(mount, step) => {
             let warning =

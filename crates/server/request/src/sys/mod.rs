@@ -11,6 +11,7 @@ mod mounts;
 mod namespaces;
 mod node;
 pub(crate) mod openapi;
+mod plugin_mounts;
 mod plugins;
 mod remount;
 pub(crate) mod restore;

@@ -29,7 +29,7 @@ const MANAGED_KEYS: &str = "allowed_managed_keys";
 pub(super) const SETTINGS: [Field; OWN.len() + INERT.len()] = join(OWN, INERT);
 
 /// The settings that have members of their own in [`MountEntry`].
-const OWN: [Field; 12] = [
+const OWN: [Field; 13] = [
     public(
         "plugin_name",
         FieldKind::Text,
@@ -74,17 +74,20 @@ const OWN: [Field; 12] = [
         FieldKind::TextList,
         "Response fields that audit devices log in plaintext instead of as an HMAC.",
     ),
-    Field::inert(
+    public(
         REQUEST_HEADERS,
         FieldKind::TextList,
-        "[]",
-        "Built-in engines and methods read the headers that their protocols need.",
+        "Request headers that an external plugin gets. Built-in engines and methods read those that their protocols need.",
     ),
-    Field::inert(
+    public(
         RESPONSE_HEADERS,
         FieldKind::TextList,
-        "[]",
-        "Built-in engines and methods set the headers that their protocols need.",
+        "Response headers that an external plugin can set. Built-in engines and methods set those that their protocols need.",
+    ),
+    public(
+        PLUGIN_VERSION.name,
+        FieldKind::Text,
+        "Version of the external plugin; for a new mount, the highest by default. Built-in engines and methods only read it back.",
     ),
     public(
         MANAGED_KEYS,
@@ -99,17 +102,13 @@ const NO_CACHE: Field = Field::inert(
     "false",
     "Caches never return stale records.",
 );
-const PLUGIN_VERSION: Field = Field::inert(
-    "plugin_version",
-    FieldKind::Text,
-    "\"\"",
-    "All engines and methods are built in.",
-);
+/// As a built-in mount stores it.
+const PLUGIN_VERSION: Field = Field::inert("plugin_version", FieldKind::Text, "\"\"", "");
 
 /// The settings in [`MountEntry::inert`].
-const INERT: [Field; 5] = [
+const STORED_INERT: [Field; INERT.len() + 1] = join([PLUGIN_VERSION], INERT);
+const INERT: [Field; 4] = [
     NO_CACHE,
-    PLUGIN_VERSION,
     Field::inert(
         "delegated_auth_accessors",
         FieldKind::TextList,
@@ -238,14 +237,15 @@ pub(super) fn apply(entry: &mut MountEntry, fields: &Fields) -> Result<Vec<Strin
             *target = names.to_vec();
         }
     }
-    for field in &INERT {
+    for field in &STORED_INERT {
         let value = fields.get(field.name);
         if value.is_some_and(|value| value.to_json().to_string().len() > NAMES_BYTES_MAX) {
             let text = format!("is longer than {NAMES_BYTES_MAX} bytes");
             return Err(Refusal::field(field.name, &text));
         }
     }
-    entry.inert.update(&INERT, &fields);
+    let inert: &[Field] = if entry.plugin.is_some() { &INERT } else { &STORED_INERT };
+    entry.inert.update(inert, &fields);
     entry.inert.update(&FLAGS, &fields);
     apply_to_auth(entry, &fields)?;
     apply_lockout(&mut entry.lockout, &nested(&fields, &LOCKOUT, &mut warnings)?)?;
@@ -311,8 +311,8 @@ pub(super) fn show_flags(entry: &MountEntry, mount: &mut Json) {
 /// Adds the settings other than times to live and options to a response.
 pub(super) fn show(entry: &MountEntry, settings: &mut Json) {
     let mut inert = json!({});
-    entry.inert.show(&INERT, &mut inert);
-    for field in &INERT {
+    entry.inert.show(&STORED_INERT, &mut inert);
+    for field in &STORED_INERT {
         // Vault leaves the others out unless they are set.
         if field.name == NO_CACHE.name || field.default().as_ref() != inert.get(field.name) {
             settings[field.name] = inert[field.name].take();

@@ -1,6 +1,7 @@
 //! `sys/mounts` and `sys/auth`: manage secrets engines and auth methods.
 
 use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
+use super::plugin_mounts;
 use crate::background::{jobs, retained_mounts};
 use crate::features::leases::prefixes::{REVOKED_AT_ONCE, revoke_left};
 use holdfast_access::{Capability, Inputs, acl_of_caller};
@@ -75,7 +76,7 @@ pub(crate) static ROUTES: &[Route] = &[
 const GENERIC: &str = "generic";
 /// The older name of the LDAP secrets engine.
 pub(super) const OPENLDAP: &str = "openldap";
-/// The version of all engines and methods, which are part of the program.
+/// The version of the built-in engines and methods, which are part of the program.
 pub(super) const PLUGIN_VERSION: &str =
     concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast");
 
@@ -108,6 +109,9 @@ pub(crate) fn shown(entry: &MountEntry) -> Json {
         "config": config,
     });
     mount_settings::show_flags(entry, &mut mount);
+    if let Some(plugin) = &entry.plugin {
+        plugin_mounts::show(plugin, &mut mount);
+    }
     if entry.is_paused {
         mount["paused"] = true.into();
     }
@@ -203,6 +207,9 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     {
         shown.extend(lockout);
     }
+    if let Some(plugin) = entry.plugin.as_ref().filter(|plugin| !plugin.version.is_empty()) {
+        settings["plugin_version"] = plugin.version.as_str().into();
+    }
     if !entry.options.is_empty() {
         settings["options"] = options(&entry);
     }
@@ -273,7 +280,10 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call, path: &str) -> Result<Reply, Re
     let written = written_type(call)?;
     check_type(ctx, call, written)?;
     let options = call.fields.text_map("options").unwrap_or_default().to_vec();
-    let (mut entry, kind) = new_entry(ctx, path, written, options)?;
+    let (mut entry, kind) = match plugin_mounts::new_entry(ctx, call, (path, written), &options)? {
+        Some(of_plugin) => of_plugin,
+        None => new_entry(ctx, path, written, options)?,
+    };
     let warnings = mount_settings::apply(&mut entry, &call.fields)?;
     if entry.default_lease_s > entry.max_ttl_s() {
         let text = format!(
@@ -314,7 +324,7 @@ pub(super) fn new_entry(
             _ => "is not a known secrets engine, or has no such version",
         };
         let others =
-            "Holdfast lacks some of Vault's types: sys/plugins/catalog lists those that it has";
+            "Holdfast lacks some of Vault's types: sys/plugins/catalog lists those that it has, and in the root namespace, `holdfast plugin register` adds others";
         Refusal::field("type", &format!("{text}: plugin not found in the catalog; {others}"))
     })?;
     let mut entry = MountEntry::new(ctx.txn, path, kind);
@@ -370,12 +380,13 @@ pub(super) fn change_version(
 }
 
 fn tune_mount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut entry = (*existing(ctx, call)?).clone();
+    let old = existing(ctx, call)?;
+    let mut entry = (*old).clone();
     let requested = call.fields.text_map("options").unwrap_or_default();
     check_options(requested)?;
     let mut warnings = Vec::new();
     for (key, value) in requested {
-        if key == "version" {
+        if key == "version" && entry.plugin.is_none() {
             warnings.extend(change_version(ctx, &mut entry, value)?);
         }
         entry.options.retain(|(known, _)| known != key);
@@ -393,6 +404,7 @@ fn tune_mount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if !["", &entry.kind, &entry.type_alias].contains(&kind) {
         warnings.push("type was ignored: the type of a mount cannot change".to_owned());
     }
+    plugin_mounts::tune(ctx, call, &old, &mut entry)?;
     mounts::replace(ctx.txn, ctx.namespace, &entry)?;
     Ok(Reply { warnings, ..Reply::none() })
 }

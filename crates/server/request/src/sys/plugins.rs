@@ -1,18 +1,15 @@
-//! `sys/plugins`: the catalog of what is built in, and of external database plugins.
+//! `sys/plugins`: the catalog of what is built in, and of external plugins.
 
 use super::mounts::{OPENLDAP, PLUGIN_VERSION};
+use super::plugin_mounts;
 use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Class, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
-use holdfast_host::plugin_catalog::{self, Program};
+use holdfast_host::plugin_catalog::{self, PluginType, Program};
 use holdfast_types::uuid_v4;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
-
-/// The only type that can be external.
-const DATABASE: &str = "database";
-const TYPES: [&str; 3] = ["auth", DATABASE, "secret"];
 
 const TYPE: Field = public("type", FieldKind::Text, "`auth`, `database` or `secret`.").in_path();
 const NAME: Field = public("name", FieldKind::Text, "Name of the plugin.").in_path();
@@ -70,7 +67,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "plugins/catalog/{type}/{name}",
-        "A plugin. Only database plugins can be registered, in the root namespace. Deleting a built-in plugin changes nothing.",
+        "A plugin. Plugins are registered in the root namespace. Deleting a built-in plugin changes nothing.",
         &REGISTRATION,
         &[
             SysMethod::read(read),
@@ -81,7 +78,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "plugins/reload/backend",
-        "Restarts an external plugin on all nodes. For built-in plugins and for mounts, only checks that they exist.",
+        "Restarts an external plugin, or the plugins of some mounts. For what is built in, only checks that it exists.",
         &[
             public("plugin", FieldKind::Text, "Name of the plugin."),
             public("mounts", FieldKind::TextList, "Paths of the mounts."),
@@ -91,27 +88,30 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "plugins/reload/{type}/{name}",
-        "Restarts an external plugin on all nodes, if it starts on this one. For a built-in plugin, only checks that it exists.",
+        "Restarts an external plugin if it starts: a database plugin on this node, and others on the leader. For a built-in plugin, only checks that it exists.",
         &[TYPE, NAME, SCOPE],
         &[SysMethod::write(reload_plugin)],
     ),
 ];
 
 /// The names of the built-in plugins of a type, sorted.
-fn names(ctx: &SysContext<'_>, of: &str) -> BTreeSet<&'static str> {
+fn names(ctx: &SysContext<'_>, of: PluginType) -> BTreeSet<&'static str> {
     let kinds =
         |class| ctx.kinds.iter().filter(move |kind| kind.class == class).map(|kind| kind.name);
     match of {
-        "auth" => kinds(Class::Auth).collect(),
-        DATABASE => holdfast_engines::database_plugins().collect(),
-        "secret" => kinds(Class::Secret).chain([OPENLDAP]).collect(),
-        _ => BTreeSet::new(),
+        PluginType::Auth => kinds(Class::Auth).collect(),
+        PluginType::Database => holdfast_engines::database_plugins().collect(),
+        PluginType::Secret => kinds(Class::Secret).chain([OPENLDAP]).collect(),
     }
 }
 
-fn described(of: &str, name: &str) -> Json {
+fn type_of(call: &Call) -> Option<PluginType> {
+    PluginType::parse(call.param("type"))
+}
+
+fn described(of: PluginType, name: &str) -> Json {
     json!({
-        "type": of,
+        "type": of.name(),
         "name": name,
         "version": PLUGIN_VERSION,
         "builtin": true,
@@ -119,9 +119,9 @@ fn described(of: &str, name: &str) -> Json {
     })
 }
 
-fn described_external(program: &Program) -> Json {
+fn described_external(of: PluginType, program: &Program) -> Json {
     json!({
-        "type": DATABASE,
+        "type": of.name(),
         "name": program.name,
         "version": program.version,
         "builtin": false,
@@ -130,31 +130,28 @@ fn described_external(program: &Program) -> Json {
 }
 
 /// As in Vault, plugins with a version appear only in the detailed list.
-fn listed(ctx: &mut SysContext<'_>, of: &str) -> Result<Vec<String>, Refusal> {
+fn listed(ctx: &mut SysContext<'_>, of: PluginType) -> Result<Vec<String>, Refusal> {
     let mut listed: Vec<String> = names(ctx, of).into_iter().map(str::to_owned).collect();
-    if of == DATABASE {
-        let external = plugin_catalog::all(ctx)?.into_iter();
-        let unversioned = external.filter(|program| program.version.is_empty());
-        listed.extend(unversioned.map(|program| program.name));
-        listed.sort_unstable();
-    }
+    let external = plugin_catalog::all(ctx, of)?.into_iter();
+    listed
+        .extend(external.filter(|program| program.version.is_empty()).map(|program| program.name));
+    listed.sort_unstable();
     Ok(listed)
 }
 
 fn catalog(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (mut reply, mut detailed) = (Reply::none(), Vec::new());
-    for of in TYPES {
+    for of in PluginType::ALL {
         detailed.extend(names(ctx, of).iter().map(|name| described(of, name)));
-        if of == DATABASE {
-            detailed.extend(plugin_catalog::all(ctx)?.iter().map(described_external));
-        }
-        reply = reply.with(of, listed(ctx, of)?);
+        let external = plugin_catalog::all(ctx, of)?;
+        detailed.extend(external.iter().map(|program| described_external(of, program)));
+        reply = reply.with(of.name(), listed(ctx, of)?);
     }
     Ok(reply.with("detailed", detailed))
 }
 
 fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Reply::keys(listed(ctx, call.param("type"))?)
+    Reply::keys(listed(ctx, type_of(call).ok_or(Refusal::NotFound)?)?)
 }
 
 fn version(call: &Call) -> &str {
@@ -162,11 +159,9 @@ fn version(call: &Call) -> &str {
 }
 
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (of, name) = (call.param("type"), call.param("name"));
-    if of == DATABASE
-        && let Some(program) = plugin_catalog::find(ctx, name, version(call))?
-    {
-        let reply = Reply::json(described_external(&program));
+    let (of, name) = (type_of(call).ok_or(Refusal::NotFound)?, call.param("name"));
+    if let Some(program) = plugin_catalog::find(ctx, of, name, version(call))? {
+        let reply = Reply::json(described_external(of, &program));
         return Ok(reply.with("args", program.args).with("command", program.command));
     }
     if !names(ctx, of).contains(name) || !["", PLUGIN_VERSION].contains(&version(call)) {
@@ -177,10 +172,8 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn register(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if call.param("type") != DATABASE {
-        let text = "Holdfast does not run external plugins of this type, only database plugins; sys/plugins/catalog lists what is built in";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
+    let of =
+        type_of(call).ok_or_else(|| Refusal::field("type", "must be auth, database or secret"))?;
     let text = |name: &str| call.fields.text(name).unwrap_or_default();
     let texts = |name: &str| call.fields.texts(name).unwrap_or_default().to_vec();
     let mut words = text("command").split_whitespace().map(str::to_owned);
@@ -200,15 +193,22 @@ fn register(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         env: texts("env"),
         ..Program::default()
     };
-    plugin_catalog::register(ctx, program).map(|()| Reply::none())
+    plugin_catalog::register(ctx, of, program).map(|()| Reply::none())
 }
 
-/// As in Vault, a built-in plugin stays.
+/// As in Vault, a built-in plugin stays, and one that is in use does not.
 fn deregister(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if call.param("type") == DATABASE {
-        plugin_catalog::deregister(ctx, call.param("name"), version(call))?;
-    }
-    Ok(Reply::none())
+    let (Some(of), name) = (type_of(call), call.param("name")) else {
+        return Ok(Reply::none());
+    };
+    let Some(program) = plugin_catalog::deregister(ctx, of, name, version(call))? else {
+        return Ok(Reply::none());
+    };
+    let paths = plugin_mounts::users(ctx, of, &program)?.join(", ");
+    let warning = format!(
+        "These mounts cannot serve or revoke leases until the plugin is registered again, or their plugin_version is tuned: {paths}"
+    );
+    Ok(if paths.is_empty() { Reply::none() } else { Reply::none().warn(warning) })
 }
 
 fn reloaded(ctx: &SysContext<'_>, exists: bool) -> Reply {
@@ -218,10 +218,13 @@ fn reloaded(ctx: &SysContext<'_>, exists: bool) -> Reply {
     if exists { reply } else { reply.warn("no plugins were reloaded") }
 }
 
+/// Returns whether the plugin exists.
+fn reload(ctx: &mut SysContext<'_>, of: PluginType, name: &str) -> Result<bool, Refusal> {
+    Ok(plugin_catalog::reload(ctx, of, name)? || names(ctx, of).contains(name))
+}
+
 fn reload_plugin(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (of, name) = (call.param("type"), call.param("name"));
-    let is_external = of == DATABASE && plugin_catalog::reload(ctx, name)?;
-    let exists = is_external || names(ctx, of).contains(name);
+    let exists = type_of(call).map_or(Ok(false), |of| reload(ctx, of, call.param("name")))?;
     Ok(reloaded(ctx, exists))
 }
 
@@ -233,11 +236,14 @@ fn reload_backend(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusa
         return Err(Refusal::Invalid(text.to_owned()));
     }
     for path in paths {
-        if mounts::at(ctx.txn, ctx.namespace, path)?.is_none() {
-            return Err(Refusal::field("mounts", "contains a path without a mount"));
-        }
+        let entry = mounts::at(ctx.txn, ctx.namespace, path)?;
+        let entry =
+            entry.ok_or_else(|| Refusal::field("mounts", "contains a path without a mount"))?;
+        plugin_mounts::reload(ctx, &entry)?;
     }
-    let is_external = plugin_catalog::reload(ctx, plugin)?;
-    let is_built_in = TYPES.iter().any(|of| names(ctx, of).contains(plugin));
-    Ok(reloaded(ctx, is_external || is_built_in || plugin.is_empty()))
+    let mut exists = plugin.is_empty();
+    for of in PluginType::ALL {
+        exists |= reload(ctx, of, plugin)?;
+    }
+    Ok(reloaded(ctx, exists))
 }

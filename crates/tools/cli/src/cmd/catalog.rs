@@ -11,8 +11,8 @@ use clap::Subcommand;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
-const CATALOG: &str = "sys/plugins/catalog";
-const TYPES: [&str; 3] = ["auth", "database", "secret"];
+pub(super) const CATALOG: &str = "sys/plugins/catalog";
+pub(super) const TYPES: [&str; 3] = ["auth", "database", "secret"];
 
 #[derive(Subcommand)]
 pub(crate) enum Plugin {

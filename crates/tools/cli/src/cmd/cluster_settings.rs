@@ -61,6 +61,9 @@ pub(crate) struct SettingsArgs {
     /// How long a disabled mount can be undeleted, such as 168h. 0 erases its data at once.
     #[arg(long, value_name = "DURATION")]
     deleted_mount_retention: Option<String>,
+    /// Whether database plugins are kept from the node's files, like all other plugins.
+    #[arg(long, value_name = "BOOL")]
+    sandbox_database_plugins: Option<bool>,
     /// Settings to remove, such as `tls_names`.
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
     unset: Option<Vec<String>>,

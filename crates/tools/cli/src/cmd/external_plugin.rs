@@ -1,26 +1,26 @@
-//! `holdfast plugin register`, `deregister` and `reload`: external database plugins.
+//! `holdfast plugin register`, `deregister` and `reload`: external plugins.
 
+use super::catalog::{CATALOG, TYPES};
 use crate::failure::Failure;
-use crate::response::data_of;
+use crate::response::{data_of, elements};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
-use serde_json::json;
-
-const CATALOG: &str = "sys/plugins/catalog/database";
-const TYPES: [&str; 1] = ["database"];
+use serde_json::{Value as Json, json};
 
 #[derive(Subcommand)]
 pub(crate) enum ExternalPlugin {
-    /// Register an external database plugin.
+    /// Register an external plugin.
     ///
     /// Every node needs the file in its `plugins.directory`.
     Register(Register),
-    /// Remove an external database plugin from the catalog.
+    /// Remove an external plugin from the catalog.
     ///
-    /// Its connections stop working, and their leases cannot be revoked until it is registered again.
+    /// Its mounts or connections stop working, and their leases cannot be revoked until it is registered again.
     Deregister(Named),
-    /// Restart an external database plugin on all nodes, if it starts on the one that is asked.
+    /// Restart an external plugin, if it starts.
+    ///
+    /// A database plugin is tried on the node that is asked, and others on the leader.
     Reload(Reload),
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Named {
     /// Type of the plugin.
     #[arg(value_name = "TYPE", value_parser = TYPES)]
     kind: String,
-    /// Name of the plugin: the `plugin_name` of its connections.
+    /// Name of the plugin: the type of its mounts, or the `plugin_name` of its connections.
     name: String,
     /// Semantic version of the plugin, such as v1.2.3.
     #[arg(long, value_name = "VERSION")]
@@ -57,11 +57,14 @@ pub(crate) struct Register {
 #[derive(Args)]
 pub(crate) struct Reload {
     /// Name of the plugin.
-    #[arg(long, value_name = "NAME")]
-    plugin: String,
-    /// Type of the plugin.
-    #[arg(long = "type", value_name = "TYPE", value_parser = TYPES, default_value = "database")]
-    kind: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "mounts")]
+    plugin: Option<String>,
+    /// Type of the plugin; by default any.
+    #[arg(long = "type", value_name = "TYPE", value_parser = TYPES)]
+    kind: Option<String>,
+    /// Restart only the plugins of these mounts, such as `dir` or `auth/kerberos`.
+    #[arg(long, value_name = "PATH", value_delimiter = ',', conflicts_with_all = ["plugin", "kind"])]
+    mounts: Vec<String>,
     /// For scripts written for Vault. A reload always applies to all nodes.
     #[arg(long, value_name = "SCOPE", value_parser = ["global"])]
     scope: Option<String>,
@@ -78,7 +81,7 @@ impl ExternalPlugin {
 }
 
 async fn register(session: &Session, command: Register) -> Result<(), Failure> {
-    let name = &command.named.name;
+    let (kind, name) = (&command.named.kind, &command.named.name);
     let body = json!({
         "command": command.file.as_ref().unwrap_or(name),
         "sha256": command.sha256,
@@ -86,7 +89,7 @@ async fn register(session: &Session, command: Register) -> Result<(), Failure> {
         "env": command.env,
         "version": command.named.version,
     });
-    let request = Request::post(&format!("{CATALOG}/{name}"), body);
+    let request = Request::post(&format!("{CATALOG}/{kind}/{name}"), body);
     session.call(request).await?;
     session
         .out
@@ -96,7 +99,7 @@ async fn register(session: &Session, command: Register) -> Result<(), Failure> {
 async fn deregister(session: &Session, named: Named) -> Result<(), Failure> {
     let (kind, name) = (&named.kind, &named.name);
     let version = named.version.as_deref().unwrap_or_default();
-    let path = format!("{CATALOG}/{name}");
+    let path = format!("{CATALOG}/{kind}/{name}");
     // The server reports success also if nothing is removed.
     let Some(found) = session.find(Request::get(&path).query("version", version)).await? else {
         let text = format!(
@@ -120,17 +123,38 @@ async fn deregister(session: &Session, named: Named) -> Result<(), Failure> {
 }
 
 async fn reload(session: &Session, command: Reload) -> Result<(), Failure> {
-    let (kind, name) = (&command.kind, &command.plugin);
-    let path = format!("sys/plugins/reload/{kind}/{name}");
-    let request = Request::post(&path, json!({ "scope": command.scope }));
+    let (scope, name) = (&command.scope, command.plugin.as_deref().unwrap_or_default());
+    let any = json!({ "scope": scope, "plugin": name, "mounts": command.mounts });
+    let mut request = Request::post("sys/plugins/reload/backend", any);
+    if command.mounts.is_empty() {
+        // A policy may allow only the route of one database plugin.
+        let kind = command.kind.as_deref().unwrap_or("database");
+        let typed =
+            Request::post(&format!("sys/plugins/reload/{kind}/{name}"), json!({ "scope": scope }));
+        if command.kind.is_some() || !is_of_mounts(session, name).await {
+            request = typed;
+        }
+    }
     let body = session.call(request).await?.body.unwrap_or_default();
     if body["warnings"][0].is_string() && !session.is_vault() {
         return Err(Failure::local(format!("{name} is not in the catalog")));
     }
-    let of_vault = match (&command.scope, body["data"]["reload_id"].as_str()) {
-        (Some(_), Some(id)) => format!("Reloading plugin: {name}, reload_id: {id}"),
-        _ => format!("Reloaded plugin: {name}"),
+    let (what, of_vault) = match command.mounts.join(" ") {
+        paths if paths.is_empty() => (format!("the plugin {name}"), format!("plugin: {name}")),
+        paths => (format!("the mounts {paths}"), format!("mounts: [{paths}]")),
     };
-    let text = format!("Reloaded the plugin {name}.");
-    session.out.success(&text, &of_vault)
+    let of_vault = match (scope, body["data"]["reload_id"].as_str()) {
+        (Some(_), Some(id)) => format!("Reloading {of_vault}, reload_id: {id}"),
+        _ => format!("Reloaded {of_vault}"),
+    };
+    session.out.success(&format!("Reloaded {what}."), &of_vault)
+}
+
+/// Whether the catalog has a secrets or auth plugin with this name. A caller who may not read it learns that from the reload.
+async fn is_of_mounts(session: &Session, name: &str) -> bool {
+    let catalog = session.client.call(Request::get(CATALOG)).await;
+    catalog.is_ok_and(|catalog| {
+        let is_it = |plugin: &Json| plugin["name"] == name && plugin["type"] != "database";
+        elements(&data_of(&catalog)["detailed"]).iter().any(is_it)
+    })
 }

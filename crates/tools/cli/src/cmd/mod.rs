@@ -172,7 +172,7 @@ pub(crate) enum Command {
     Kubernetes(kubernetes::Kubernetes),
     Completion(manual::Completion),
     Man(manual::Man),
-    /// List what is built in, and manage external database plugins.
+    /// List what is built in, and manage external plugins.
     #[command(subcommand)]
     Plugin(catalog::Plugin),
     /// List the versions that the cluster has run.

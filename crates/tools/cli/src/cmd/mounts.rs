@@ -119,6 +119,9 @@ struct Settings {
     /// Maximum TTL of leases and tokens.
     #[arg(long, value_name = "DURATION")]
     max_lease_ttl: Option<String>,
+    /// Version of the external plugin, such as v1.2.3. A new mount gets the highest by default.
+    #[arg(long, value_name = "VERSION")]
+    plugin_version: Option<String>,
     /// Option of the engine or method. Can be repeated.
     #[arg(long = "option", alias = "options", value_name = "KEY=VALUE")]
     options: Vec<String>,
@@ -289,6 +292,7 @@ impl Settings {
             "default_lease_ttl": self.default_lease_ttl,
             "max_lease_ttl": self.max_lease_ttl,
             "options": options,
+            "plugin_version": self.plugin_version,
             "listing_visibility": self.listing_visibility,
             "audit_non_hmac_request_keys": self.audit_non_hmac_request_keys,
             "audit_non_hmac_response_keys": self.audit_non_hmac_response_keys,

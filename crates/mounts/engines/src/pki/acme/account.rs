@@ -142,7 +142,7 @@ fn shown(directory: &Directory, account: &Account, status: u16) -> Reply {
         "orders": directory.at("orders"),
     }));
     reply.status = Some(status);
-    reply.headers.push(("location", url));
+    reply.headers.push(("location".into(), url));
     reply
 }
 

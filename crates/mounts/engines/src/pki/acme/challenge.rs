@@ -142,6 +142,6 @@ pub(super) fn answer(
     }
     let mut reply = document(&one(directory, id, kind, &order.authorizations[at]));
     let up = directory.at(&format!("authorization/{id}"));
-    reply.headers.push(("link", format!("<{up}>;rel=\"up\"")));
+    reply.headers.push(("link".into(), format!("<{up}>;rel=\"up\"")));
     Ok(reply)
 }

@@ -205,11 +205,11 @@ fn answer(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Ok(reply) => reply,
         Err(failure) => failure.reply(ctx)?,
     };
-    reply.headers.push(("replay-nonce", jws::new_nonce(ctx)));
+    reply.headers.push(("replay-nonce".into(), jws::new_nonce(ctx)));
     let index = format!("<{}>;rel=\"index\"", directory.at("directory"));
     match reply.headers.iter_mut().find(|(name, _)| *name == "link") {
         Some((_, links)) => *links = format!("{links}, {index}"),
-        None => reply.headers.push(("link", index)),
+        None => reply.headers.push(("link".into(), index)),
     }
     Ok(reply)
 }

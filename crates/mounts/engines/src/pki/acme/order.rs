@@ -165,7 +165,7 @@ impl Order {
     fn reply(&self, calendar: &Calendar, directory: &Directory, status: u16) -> Reply {
         let mut reply = document(&self.shown(calendar, directory));
         reply.status = Some(status);
-        reply.headers.push(("location", directory.at(&format!("order/{}", self.id))));
+        reply.headers.push(("location".into(), directory.at(&format!("order/{}", self.id))));
         reply
     }
 }

@@ -202,7 +202,8 @@ fn of_path(ctx: &mut SysContext<'_>, path: &str) -> Result<Reply, Refusal> {
             (stored.replacement)(&mut engine.context(ctx).confined(), &rest, u64::MAX)?
                 != Replacement::Missing
         }
-        _ => false,
+        // Any path of a plugin may be a secret that nothing rotates.
+        _ => engine.mount.plugin.is_some(),
     };
     let reach = IncidentReach {
         name: path.to_owned(),
@@ -278,6 +279,7 @@ fn add_stored(
     since_ms: u64,
 ) -> Result<(), Refusal> {
     let Some(stored) = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) else {
+        page.not_listed.extend(engine.mount.plugin.as_ref().map(|_| engine.path.clone()));
         return Ok(());
     };
     let found = match (stored.list)(&mut engine.context(ctx).confined()) {

@@ -1,11 +1,14 @@
 //! Creates the lease for a secret in a response.
 
+use holdfast_access::tokens;
 use holdfast_contract::{
-    Call, InlineAuth, Lease, LeaseReply, LeaseState, MountEntry, NewLease, Refusal, Reply,
+    Call, Caller, InlineAuth, Lease, LeaseReply, LeaseState, MountEntry, NewLease, Refusal, Reply,
     SysContext,
 };
+use holdfast_host::plugin_mounts::response::LeaseTerms;
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{LeaseId, leases};
+use std::sync::Arc;
 
 /// Time to create the secret of a pending lease in milliseconds. Afterwards the lease is revoked. Longer than any
 /// lookup takes.
@@ -19,15 +22,7 @@ pub(crate) fn lease(
     call: &Call,
     reply: &mut Reply,
 ) -> Result<Option<LeaseId>, Refusal> {
-    let caller = ctx.caller.ok_or(Refusal::Denied)?;
-    if ctx.client.inline_auth == InlineAuth::Caller {
-        let text = "a secret with a lease is not possible with inline authentication; log in first";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
-    if caller.last_use {
-        let text = "token has no uses left after this request, so a leased secret would be revoked at once";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
+    let caller = owner(ctx)?;
     let handlers = ctx
         .mount
         .kind(ctx.kinds)
@@ -38,22 +33,16 @@ pub(crate) fn lease(
     let path = format!("{}/{:032x}", call.path.as_str(), u128::from_be_bytes(random));
     let counted = Counted::Lease(ctx.mount.id, &path);
     if !limits::take(ctx.txn, ctx.namespace, counted)? {
-        let text = "lease count quota exceeded; revoke leases that are not needed";
-        return Err(Refusal::RateLimited(text.to_owned()));
+        return Err(over_quota());
     }
 
-    let or = |own: u64, default: u64| if own == 0 { default } else { own };
-    let max_s = or(new.max_ttl_s, ctx.mount.max_ttl_s()).min(ctx.mount.max_ttl_s());
-    let ttl_s = or(new.ttl_s, ctx.mount.default_ttl_s()).min(max_s);
     let now_ms = ctx.stamp_ms();
-    let renewable = new.renewable;
+    let terms = LeaseTerms { ttl_s: new.ttl_s, max_ttl_s: new.max_ttl_s, renewable: new.renewable };
     let secret = String::clone(&new.secret);
-    let mut lease = Lease::new(ctx.mount.id, path, caller.lease_owner.clone(), new.into_data());
+    let mut lease = Lease::new(ctx.mount.id, path, String::new(), new.into_data());
     lease.issued_ms = now_ms;
-    lease.last_ms = now_ms.saturating_add(max_s.saturating_mul(1000)).min(caller.leases_end_ms);
-    lease.ttl_s = ttl_s;
-    lease.renewable = renewable;
     lease.secret = secret;
+    set_terms(&mut lease, ctx.mount, caller, terms);
     if handlers.create.is_some() {
         lease.expires_ms = now_ms.saturating_add(PENDING_MS);
     } else {
@@ -63,6 +52,73 @@ pub(crate) fn lease(
     let due_ms = Some(lease.expires_ms);
     leases::store(ctx.txn, ctx.namespace, &mut lease, due_ms)?;
     Ok(handlers.create.is_some().then(|| LeaseId::of(&lease)))
+}
+
+/// Gives the caller the pending lease that the leader has made for the secret of a plugin.
+pub(crate) fn adopt(
+    ctx: &mut SysContext<'_>,
+    id: &LeaseId,
+    terms: LeaseTerms,
+    exceeds_quota: bool,
+) -> Result<LeaseReply, Refusal> {
+    if ctx.caller.is_none() {
+        let text = "the plugin has returned a secret with a lease on a path that needs no token";
+        return Err(Refusal::Upstream(text.to_owned()));
+    }
+    let (caller, now_ms) = (owner(ctx)?, ctx.stamp_ms());
+    if exceeds_quota {
+        return Err(over_quota());
+    }
+    if !caller.lease_owner.is_empty() && !tokens::is_valid(ctx.txn, &caller.lease_owner)? {
+        return Err(Refusal::Denied);
+    }
+    let is_pending =
+        |lease: &Arc<Lease>| lease.state == LeaseState::Pending && lease.expires_ms > now_ms;
+    let pending = leases::load(ctx.txn, ctx.namespace, id)?.filter(is_pending);
+    let Some(lease) = pending.filter(|_| !ctx.client.has_left()) else {
+        return Err(Refusal::Unavailable(super::INTERRUPTED.to_owned()));
+    };
+    let mut lease = Arc::unwrap_or_clone(lease);
+    lease.issued_ms = now_ms;
+    set_terms(&mut lease, ctx.mount, caller, terms);
+    activate(&mut lease, now_ms);
+    let due_ms = Some(lease.expires_ms);
+    leases::store(ctx.txn, ctx.namespace, &mut lease, due_ms)?;
+    Ok(shown(ctx.mount, &lease, now_ms))
+}
+
+/// The caller, if it can have a lease.
+fn owner<'a>(ctx: &SysContext<'a>) -> Result<&'a Caller, Refusal> {
+    let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    if ctx.client.inline_auth == InlineAuth::Caller {
+        let text = "a secret with a lease is not possible with inline authentication; log in first";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    if caller.last_use {
+        let text = "token has no uses left after this request, so a leased secret would be revoked at once";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    Ok(caller)
+}
+
+fn over_quota() -> Refusal {
+    let text = "lease count quota exceeded; revoke leases that are not needed";
+    Refusal::RateLimited(text.to_owned())
+}
+
+fn set_terms(lease: &mut Lease, mount: &MountEntry, caller: &Caller, terms: LeaseTerms) {
+    lease.token_key.clone_from(&caller.lease_owner);
+    lease.last_ms = caller.leases_end_ms;
+    limit(lease, mount, terms);
+}
+
+/// Applies the times that an engine wants, within those of its mount. The latest end of a lease never moves later.
+pub(crate) fn limit(lease: &mut Lease, mount: &MountEntry, terms: LeaseTerms) {
+    let or = |own: u64, default: u64| if own == 0 { default } else { own };
+    let max_s = or(terms.max_ttl_s, mount.max_ttl_s()).min(mount.max_ttl_s());
+    lease.last_ms = lease.issued_ms.saturating_add(max_s.saturating_mul(1000)).min(lease.last_ms);
+    lease.ttl_s = or(terms.ttl_s, mount.default_ttl_s()).min(max_s);
+    lease.renewable = terms.renewable;
 }
 
 /// Starts a lease's time to live.

@@ -389,7 +389,10 @@ fn try_revoke(
     let Some(lease) = lease.filter(|lease| lease.expires_ms <= now_ms) else {
         return Ok(());
     };
+    // The secret of a plugin exists before its lease does, so it cannot be created late.
+    let mut may_appear_late = lease.state == LeaseState::Pending;
     if let Some((mount, handlers)) = issuer(core, txn, namespace, id.mount)? {
+        may_appear_late &= mount.plugin.is_none();
         lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
         let mut ctx = core.context(txn, lookups, namespace, &mount);
         (handlers.revoke)(&mut ctx.confined(), &lease)?;
@@ -397,7 +400,7 @@ fn try_revoke(
     if lookups.shared_step.is_some() {
         return Ok(());
     }
-    if lease.state == LeaseState::Pending {
+    if may_appear_late {
         let mut again = (*lease).clone();
         again.state = LeaseState::Repeating;
         again.attempts = 0;

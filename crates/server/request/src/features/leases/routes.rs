@@ -11,6 +11,7 @@ use holdfast_contract::{
     Call, Field, FieldKind, FollowUp, Guard, LeaseState, Refusal, Reply, Route, SysContext,
     SysMethod, mounts,
 };
+use holdfast_host::plugin_mounts;
 use holdfast_lease::{LeaseId, leases};
 use serde_json::{Value as Json, json};
 
@@ -255,6 +256,17 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let requested = call.fields.duration("increment");
     let requested_s = requested.map_or(0, |requested| requested.as_secs());
+    // If the commit fails after a change, the secret is still removed when the lease expires.
+    ctx.lookups.changes = true;
+    let (mut lease, mut reply) = ((*lease).clone(), Reply::none());
+    // A plugin says how long its secret may last. A built-in engine is told.
+    if mount.plugin.is_some() {
+        let renewal =
+            plugin_mounts::leases::renew(&mut ctx.confined_to(&mount), &lease, requested_s)?;
+        issue::limit(&mut lease, &mount, renewal.terms);
+        lease.set_data(renewal.lease_data);
+        reply = renewal.reply;
+    }
     let ttl_s = if requested_s == 0 { lease.ttl_s } else { requested_s };
     // All evaluations get the same, because the other system gets the time that is left.
     let begun_ms = *ctx.confined().once("renewal", |txn| txn.stamp_ms());
@@ -267,14 +279,13 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         .kind(ctx.kinds)
         .and_then(|kind| kind.leases)
         .ok_or(Refusal::Internal("mount kind without leases"))?;
-    // If the commit fails afterwards, the secret is still removed when the lease expires.
-    ctx.lookups.changes = true;
-    (handlers.renew)(&mut ctx.confined_to(&mount), &lease, left_s)?;
-    let mut lease = (*lease).clone();
+    if mount.plugin.is_none() {
+        (handlers.renew)(&mut ctx.confined_to(&mount), &lease, left_s)?;
+    }
     lease.expires_ms = end_ms;
     lease.renewed_ms = now_ms;
     leases::store(ctx.txn, ctx.namespace, &mut lease, Some(end_ms))?;
-    let mut reply = Reply { lease: Some(issue::shown(&mount, &lease, now_ms)), ..Reply::none() };
+    reply.lease = Some(issue::shown(&mount, &lease, now_ms));
     if left_s < ttl_s {
         reply = reply.warn(format!(
             "TTL of \"{ttl_s}\" exceeded the effective max_ttl; it is reduced to {left_s} seconds"

@@ -43,8 +43,9 @@ fn validate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     {
         return Err(Refusal::Denied);
     }
-    // The user may have been deleted, or have lost policies, since the password was checked.
-    if let Some(renew) = kind.and_then(|kind| kind.renew_login) {
+    // The user may have been deleted, or have lost policies, since the password was checked. A plugin cannot be asked
+    // that: its renewal would send a one-time password again.
+    if let Some(renew) = kind.and_then(|kind| kind.renew_login).filter(|_| mount.plugin.is_none()) {
         renew(&mut ctx.confined(), &Issuer::of(mount.id, &pending.login)).map_err(
             |why| match why {
                 Refusal::Invalid(_) => Refusal::Denied,

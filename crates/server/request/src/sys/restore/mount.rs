@@ -165,6 +165,10 @@ pub(super) fn step(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     let full = remount::path(call, if call.fields.has("to") { "to" } else { "mount" })?;
     let (namespace, path) = split_target(ctx.txn, &mut saved.txn, &full)?;
     check_denial(ctx, &namespace, path)?;
+    if saved.entry.plugin.is_some() && namespace.id != NamespaceId::ROOT {
+        let text = "must be in the root namespace, because the mount has an external plugin";
+        return Err(Refusal::field("to", text));
+    }
     let mut shown = MountRestore {
         id: call.fields.text("id").filter(|_| !is_dry_run).map(str::to_owned),
         namespace: namespace.path.clone(),

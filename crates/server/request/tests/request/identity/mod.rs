@@ -52,7 +52,23 @@ async fn concurrent_first_logins_create_one_entity() {
     assert_eq!(log_in(&cluster.other, "ann", &[]).await.entity_id, first.entity_id);
     let after = read_identity(&cluster, &format!("entity/id/{}", first.entity_id)).await;
     assert_eq!(before, after, "a repeated login writes nothing");
-    assert_ne!(log_in(&cluster.node, "Ann", &[]).await.entity_id, first.entity_id);
+}
+
+/// A type that Holdfast does not know is that of a plugin.
+#[tokio::test]
+async fn only_plugins_and_some_built_in_methods_ignore_case() {
+    let (cluster, _) = cluster().await;
+    let mut ignoring = Vec::new();
+    for kind in holdfast_auth::KINDS.iter().map(|kind| kind.name).chain(["directory"]) {
+        cluster.post(&format!("sys/auth/of-{kind}"), json!({ "type": kind })).await;
+        let accessor = &cluster.data(&format!("sys/auth/of-{kind}")).await["accessor"];
+        let alias = json!({ "name": "ann", "mount_accessor": accessor });
+        write_identity(&cluster, "entity-alias", alias).await;
+        let other = json!({ "alias_name": "Ann", "alias_mount_accessor": accessor });
+        let found = write_identity(&cluster, "lookup/entity", other).await;
+        ignoring.extend(found.get("id").map(|_| kind));
+    }
+    assert_eq!(ignoring, ["userpass", "ldap", "github", "directory"]);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Tests of what the plugin catalog refuses. The system tests run a real plugin.
 
+use holdfast_connectors::plugin::PluginSettings;
 use holdfast_fixture::{Node, TestCluster, Write, expect_denied, expect_not_found, expect_text};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
@@ -16,7 +17,12 @@ async fn open() -> (TestCluster, TempDir, Json) {
     let sha256 = hex::encode(Sha256::digest(fs::read(file).unwrap()));
     let mut cluster = TestCluster::open().await;
     let plugins = Some(directory.path().to_owned());
-    cluster.node = Node(cluster.node.0.with_plugins(plugins));
+    cluster.node = Node(
+        cluster
+            .node
+            .0
+            .with_plugins(PluginSettings { directory: plugins, ..PluginSettings::default() }),
+    );
     let body = json!({ "command": "sh", "sha256": sha256 });
     (cluster, directory, body)
 }

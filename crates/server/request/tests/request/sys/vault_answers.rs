@@ -28,7 +28,6 @@ async fn errors_contain_the_texts_of_vault() {
         (Write, "sys/mounts/v2/tune", downgrade, "cannot downgrade mount from version 2"),
         (Write, "sys/remount", json!({ "from": "kv", "to": "kv" }), "path already in use at \"kv/\""),
         (Write, "sys/config/cors", none(), "at least one origin"),
-        (Write, "sys/plugins/catalog/secret/x", none(), "does not run external plugins"),
         (Write, "sys/plugins/reload/backend", none(), "plugin or mounts must be provided"),
         (Write, "sys/tools/random", json!({ "drbg": "x" }), "drbg"),
         (Delete, "sys/mounts", none(), "unsupported operation"),

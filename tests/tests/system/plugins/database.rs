@@ -1,10 +1,11 @@
 //! Tests of external database plugins, with the one in `plugins/database`. Its database is a
 //! directory with a file for each account.
 
-use holdfast_tests::{Cluster, Http, client_program, eventually, must_succeed};
+use super::{checksum, install, programs, text, wait_for_exit};
+use holdfast_tests::{Cluster, Http, eventually};
 use serde_json::{Value as Json, json};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
 const ROOT_PASSWORD: &str = "canary-root-password";
@@ -18,34 +19,11 @@ struct Setup {
 
 impl Setup {
     async fn new(nodes: usize) -> Option<Self> {
-        let go = client_program("HOLDFAST_GO")?;
         let mut cluster = Cluster::configured(nodes);
-        let dir = cluster.dir().to_owned();
-        let built = dir.join("files");
-        let mut build = tokio::process::Command::new(go);
-        build
-            .args(["build", "-mod=readonly", "-ldflags=-s -w", "-o"])
-            .arg(&built)
-            .arg(".")
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/database"));
-        must_succeed(build).await;
-        for node in &mut cluster.nodes {
-            let folder = format!("plugins{}", node.id);
-            fs::create_dir(dir.join(&folder)).expect("a directory");
-            fs::copy(&built, dir.join(&folder).join("files")).expect("a copy");
-            let text = fs::read_to_string(&node.config).expect("a configuration");
-            let text = format!("{text}\n[plugins]\ndirectory = {folder:?}\n");
-            fs::write(&node.config, text).expect("a configuration");
-            node.variables.push(("OF_THE_NODE".into(), "1".into()));
-            // A node that is killed leaves the directories of its plugins behind.
-            node.variables.push(("TMPDIR".into(), dir.clone().into()));
-        }
-        fs::create_dir(dir.join("accounts")).expect("a directory");
-        let summed = Command::new("sha256sum").arg(&built).output().expect("sha256sum runs").stdout;
-        let setup = Self {
-            cluster: cluster.made_ready().await,
-            sha256: String::from_utf8_lossy(&summed[..64]).into_owned(),
-        };
+        let (dir, built) = (cluster.dir().to_owned(), programs()?.join("database"));
+        install(&mut cluster, "accounts", &[(&built, "files")]);
+        fs::copy(&built, dir.join("files")).expect("a copy");
+        let setup = Self { cluster: cluster.made_ready().await, sha256: checksum(&built) };
         setup.add_account("admin", ROOT_PASSWORD);
         let mount = json!({ "type": "database" });
         setup.root().write("sys/mounts/db", mount).await;
@@ -131,21 +109,6 @@ impl Setup {
             assert!(!secrets.iter().any(|secret| log.contains(*secret)));
         }
     }
-}
-
-fn text(value: &Json) -> &str {
-    value.as_str().expect("a string")
-}
-
-/// Waits until the process that last wrote an account has ended.
-async fn wait_for_exit(account: &Json) {
-    let status = format!("/proc/{}/status", account["pid"]);
-    eventually("the plugin to exit", || async {
-        // Nobody may reap the child of a node that was killed.
-        let status = fs::read_to_string(&status).ok();
-        status.is_none_or(|status| status.contains("zombie"))
-    })
-    .await;
 }
 
 #[tokio::test]
@@ -332,4 +295,22 @@ async fn plugin_runs_only_with_its_checksum_and_in_the_root_namespace() {
     setup.succeed("deregister database files --version v1.10.0");
     let gone = setup.root().get("db/creds/files").await.expect(502).text;
     assert!(gone.contains("plugin not found in the catalog"), "{gone}");
+}
+
+#[tokio::test]
+async fn plugin_reads_other_files_only_while_the_sandbox_is_off() {
+    let Some(setup) = Setup::new(1).await else {
+        return;
+    };
+    setup.register("files", "");
+    let (root, outside) = (setup.root(), setup.cluster.dir().join("outside"));
+    fs::create_dir(&outside).unwrap();
+    fs::copy(setup.file("admin"), outside.join("admin")).unwrap();
+    let mut settings = setup.settings("files");
+    settings["directory"] = json!(outside);
+    for (is_on, status) in [(None, 400), (Some(false), 204), (Some(true), 400)] {
+        root.write("sys/cluster/settings", json!({ "sandbox_database_plugins": is_on })).await;
+        let answer = root.post("db/config/files", settings.clone()).await.expect(status);
+        assert_eq!(answer.text.contains("permission denied"), status == 400, "{}", answer.text);
+    }
 }

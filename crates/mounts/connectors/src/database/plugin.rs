@@ -9,23 +9,20 @@
 //! - A plugin opens its own connections, so `outbound` cannot check them. Plugins therefore run
 //!   only in the scope of [`Plugins`], which only the root namespace gets.
 
-mod file;
-mod pool;
-mod process;
-mod redaction;
-mod rpc;
-
-pub use pool::Plugins;
-
 use super::{Action, TIME_MAX, Task, slot};
 use crate::gate;
+use crate::plugin::process::Process;
+use crate::plugin::rpc::{self, CallLimits};
+use crate::plugin::{Plugins, Program, redaction};
 use data_encoding::HEXLOWER;
+use holdfast_proto::dbplugin::value::Kind;
 use holdfast_proto::dbplugin::{
-    ChangeExpiration, ChangePassword, DeleteUserRequest, Empty, InitializeRequest, NewUserRequest,
-    NewUserResponse, Statements, Timestamp, UpdateUserRequest, UsernameConfig, VersionReply,
+    ChangeExpiration, ChangePassword, DeleteUserRequest, Empty, InitializeRequest, ListValue,
+    NewUserRequest, NewUserResponse, Statements, Struct, Timestamp, UpdateUserRequest,
+    UsernameConfig, Value, VersionReply,
 };
-use process::Process;
 use serde_json::{Map, Value as Json};
+use std::error::Error as _;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,29 +41,12 @@ const VERSION: &str = "/logical.PluginVersion/Version";
 /// Maximum time that a database plugin may take to close a connection. After it, the plugin's
 /// process is replaced.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Maximum size of a response of a database plugin in bytes.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum size in bytes of the account name that a database plugin returns.
 const NAME_BYTES_MAX: usize = 1024;
 /// The end of the year 9999, after which Go refuses a timestamp.
 const LAST_SECOND: i64 = 253_402_300_799;
-
-/// A registered plugin. Has no `Debug`, because its environment may contain secrets.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Program {
-    /// The name in the catalog.
-    pub name: String,
-    /// The version in the catalog; empty if it has none.
-    pub version: String,
-    /// The name of the file in the plugin directory.
-    pub command: String,
-    /// The checksum of the file, in lower-case hexadecimal.
-    pub sha256: String,
-    /// The arguments.
-    pub args: Vec<String>,
-    /// Environment variables, as `NAME=value`.
-    pub env: Vec<String>,
-    /// Differs after each registration and reload. A process of another revision is replaced.
-    pub revision: String,
-}
 
 /// How a plugin connects to a database. Has no `Debug`, because it contains passwords.
 #[derive(Clone, PartialEq, Eq)]
@@ -130,35 +110,13 @@ pub enum Error {
 }
 
 impl Program {
-    /// Checks the command and the environment, without reading the file.
-    pub fn check(&self) -> Result<(), (&'static str, &'static str)> {
-        if ["", ".", ".."].contains(&self.command.as_str()) || self.command.contains(['/', '\0']) {
-            let why = "must be the name of a file in the plugin directory, without a path";
-            return Err(("command", why));
-        }
-        if self.args.iter().any(|argument| argument.contains('\0')) {
-            return Err(("args", "must not contain a zero character"));
-        }
-        for entry in &self.env {
-            let name = entry.split_once('=').map_or("", |(name, _)| name);
-            if name.is_empty() || entry.contains('\0') {
-                return Err(("env", "must have entries of the form NAME=value"));
-            }
-            // `LD_PRELOAD` and its like would run code that the checksum does not cover.
-            let loads_code = name.starts_with("LD_") && name != "LD_LIBRARY_PATH";
-            if loads_code || process::RESERVED.contains(&name) {
-                let why = "must not set TMPDIR, a variable of the plugin protocol, or an LD_ variable other than LD_LIBRARY_PATH";
-                return Err(("env", why));
-            }
-        }
-        Ok(())
-    }
-
     /// Starts a new process on this node and stops it again. Returns the version that the plugin
     /// reports; empty if it reports none.
     pub async fn probe(&self) -> Result<String, Error> {
         let probe = async {
-            let process = Plugins::current()?.start(self).await?;
+            let plugins = Plugins::current().ok_or(Error::RootOnly)?;
+            let started = plugins.start_database(self).await;
+            let process = started.map_err(|why| not_started(&plugins, self, why))?;
             match process.call(VERSION, None, Empty {}).await {
                 Ok(VersionReply { plugin_version }) => Ok(plugin_version),
                 // Older plugins lack the method.
@@ -168,14 +126,31 @@ impl Program {
         };
         timeout(TIME_MAX, probe).await.unwrap_or(Err(Error::Timeout))
     }
+}
 
-    fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.env.iter().filter_map(|entry| entry.split_once('='))
+impl Process {
+    /// The text of [`Error::Refused`] may contain secrets.
+    async fn call<Q: rpc::Message, A: rpc::Message>(
+        &self,
+        method: &'static str,
+        instance: Option<&str>,
+        message: Q,
+    ) -> Result<A, Error> {
+        let limits = CallLimits { time: TIME_MAX, response_bytes: RESPONSE_BYTES_MAX };
+        let call = self.channel.clone().unary(method, instance, message, limits);
+        Box::pin(call).await.map_err(|status| {
+            if status.source().is_none() {
+                return Error::Refused(status.message().to_owned());
+            }
+            self.retire();
+            Error::Lost(self.node)
+        })
     }
+}
 
-    fn secrets(&self) -> Vec<&str> {
-        self.variables().map(|(_, value)| value).filter(|value| redaction::is_long(value)).collect()
-    }
+fn not_started(plugins: &Plugins, program: &Program, why: String) -> Error {
+    tracing::warn!(plugin = %program.name, error = %why, "cannot start a database plugin");
+    Error::Start { node: plugins.node, plugin: program.name.clone(), why }
 }
 
 impl Database {
@@ -235,13 +210,14 @@ impl Database {
     }
 
     async fn open(&self, task: &Task, password: &str) -> Result<Instance, Error> {
-        let plugins = Plugins::current()?;
+        let plugins = Plugins::current().ok_or(Error::RootOnly)?;
         let key = format!("plugin {}", self.identity());
         let permit = slot(key, self.connections_max).await;
         let mut id = [0; 16];
         getrandom::fill(&mut id).expect("the operating system provides random bytes");
+        let process = plugins.database_process(&self.program).await;
         let instance = Instance {
-            process: plugins.process(&self.program).await?,
+            process: process.map_err(|why| not_started(&plugins, &self.program, why))?,
             id: HEXLOWER.encode(&id),
             permit,
         };
@@ -254,7 +230,7 @@ impl Database {
         }
         let must_log_in = task.action == Action::Check || self.passwords.len() > 1;
         let request = InitializeRequest {
-            config_data: Some(rpc::to_struct(&settings)),
+            config_data: Some(to_struct(&settings)),
             verify_connection: self.verifies || must_log_in,
         };
         let initialized = instance.call(INITIALIZE, request).await;
@@ -382,4 +358,26 @@ fn expiration(task: &Task) -> Timestamp {
 /// Plugins put names into statements without escaping them.
 fn plain(name: &str) -> String {
     name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.@".contains(c), "_")
+}
+
+fn to_struct(members: &Map<String, Json>) -> Struct {
+    let fields = members.iter().map(|(name, json)| (name.clone(), to_value(json)));
+    Struct { fields: fields.collect() }
+}
+
+fn to_value(json: &Json) -> Value {
+    let kind = match json {
+        Json::Null => Kind::NullValue(0),
+        Json::Bool(flag) => Kind::BoolValue(*flag),
+        Json::Number(number) => match number.as_f64() {
+            Some(number) => Kind::NumberValue(number),
+            None => Kind::StringValue(number.to_string()),
+        },
+        Json::String(text) => Kind::StringValue(text.clone()),
+        Json::Array(items) => {
+            Kind::ListValue(ListValue { values: items.iter().map(to_value).collect() })
+        }
+        Json::Object(members) => Kind::StructValue(to_struct(members)),
+    };
+    Value { kind: Some(kind) }
 }

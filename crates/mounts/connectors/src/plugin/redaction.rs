@@ -3,21 +3,21 @@
 use percent_encoding::percent_decode_str;
 use std::cmp::Reverse;
 
-/// Maximum length in characters of a database plugin's error. Longer ones are truncated.
+/// Maximum length in characters of a plugin's error that is stored or logged. Longer ones are truncated.
 const TEXT_MAX: usize = 400;
 /// Minimum size in bytes of an environment variable's value, a part of a statement or a line of a
-/// secret that is removed from a database plugin's error. Whole secrets are removed at any size.
+/// secret that is removed from a plugin's error. Whole secrets are removed at any size.
 const PART_BYTES_MIN: usize = 8;
 
 const WITHHELD: &str = "its text is not shown, because it contains a secret";
 
 /// Whether a text is unlikely to occur in an error by chance.
-pub(super) const fn is_long(text: &str) -> bool {
+pub const fn is_long(text: &str) -> bool {
     text.len() >= PART_BYTES_MIN
 }
 
 /// The text as one line without the secrets.
-pub(super) fn apply(text: &str, secrets: &[&str]) -> String {
+pub fn apply(text: &str, secrets: &[&str]) -> String {
     let mut all = Vec::new();
     for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
         all.push(*secret);

@@ -1,15 +1,13 @@
 //! gRPC calls over a plugin's Unix socket.
 
-use crate::database::TIME_MAX;
-use holdfast_proto::dbplugin::value::Kind;
-use holdfast_proto::dbplugin::{Empty, ListValue, Struct, Value};
+use futures::{StreamExt as _, stream};
+use holdfast_proto::backendplugin::BrokeredAddress;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use serde_json::{Map, Value as Json};
 use std::io;
-use std::path::Path;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::net::UnixStream;
 use tonic::body::Body;
 use tonic::client::Grpc;
@@ -19,15 +17,39 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-/// Maximum size of a response of a database plugin in bytes.
-const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+/// The output of a plugin is read in parts of this size, with a pause after each. So a plugin that
+/// floods it slows down itself, and not the node.
+const OUTPUT_PART_BYTES: usize = 256 * 1024;
+const OUTPUT_PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) trait Message: prost::Message + Default + 'static {}
+/// Counts the output of a plugin.
+#[derive(Default)]
+pub(crate) struct OutputPace(usize);
+
+impl OutputPace {
+    pub(crate) async fn note(&mut self, bytes: usize) {
+        // Small writes cost more than their size.
+        self.0 += bytes.max(1024);
+        if self.0 >= OUTPUT_PART_BYTES {
+            self.0 = 0;
+            tokio::time::sleep(OUTPUT_PAUSE).await;
+        }
+    }
+}
+
+/// The limits of one call.
+#[derive(Clone, Copy)]
+pub(crate) struct CallLimits {
+    pub(crate) time: Duration,
+    pub(crate) response_bytes: usize,
+}
+
+pub(crate) trait Message: prost::Message + Default + 'static {}
 impl<T: prost::Message + Default + 'static> Message for T {}
 
 /// A connection to a plugin.
 #[derive(Clone)]
-pub(super) struct Channel(SendRequest<Body>);
+pub(crate) struct Channel(SendRequest<Body>);
 
 impl Service<http::Request<Body>> for Channel {
     type Response = http::Response<Incoming>;
@@ -45,17 +67,17 @@ impl Service<http::Request<Body>> for Channel {
 }
 
 impl Channel {
-    pub(super) async fn connect(socket: &Path) -> io::Result<Self> {
-        let stream = TokioIo::new(UnixStream::connect(socket).await?);
+    pub(crate) async fn open(stream: UnixStream) -> io::Result<Self> {
+        let stream = TokioIo::new(stream);
         let opened = http2::handshake::<_, _, Body>(TokioExecutor::new(), stream).await;
         let (sender, connection) = opened.map_err(io::Error::other)?;
         tokio::spawn(connection);
         Ok(Self(sender))
     }
 
-    async fn client(self) -> Result<Grpc<Self>, Status> {
+    async fn client(self, response_bytes: usize) -> Result<Grpc<Self>, Status> {
         let client = Grpc::with_origin(self, http::Uri::from_static("http://localhost"));
-        let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let mut client = client.max_decoding_message_size(response_bytes);
         match client.ready().await {
             Ok(()) => Ok(client),
             Err(error) => Err(Status::from_error(Box::new(error))),
@@ -64,52 +86,44 @@ impl Channel {
 
     /// Calls a method, of an instance if one is named. Plugins that do not multiplex ignore the
     /// name. A status has a source if the plugin did not send it.
-    pub(super) async fn unary<Q: Message, A: Message>(
+    pub(crate) async fn unary<Q: Message, A: Message>(
         self,
         method: &'static str,
         instance: Option<&str>,
         message: Q,
+        limits: CallLimits,
     ) -> Result<A, Status> {
         let mut request = Request::new(message);
-        request.set_timeout(TIME_MAX);
+        request.set_timeout(limits.time);
         if let Some(id) = instance.and_then(|id| id.parse::<AsciiMetadataValue>().ok()) {
             request.metadata_mut().insert("multiplex_id", id);
         }
         let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::new());
-        let mut client = self.client().await?;
+        let mut client = self.client(limits.response_bytes).await?;
         let response = client.unary(request, path, codec).await?;
         Ok(response.into_inner())
     }
 
     /// After its handshake, a plugin sends what it prints as a stream, and blocks if nobody reads it.
-    pub(super) async fn discard_output(self) -> Result<(), Status> {
+    pub(crate) async fn discard_output(self) -> Result<(), Status> {
         let path = PathAndQuery::from_static("/plugin.GRPCStdio/StreamStdio");
-        let (request, codec) = (Request::new(Empty {}), ProstCodec::<Empty, Empty>::new());
-        let mut client = self.client().await?;
+        let (request, codec) = (Request::new(()), ProstCodec::<(), ()>::new());
+        let mut client = self.client(OUTPUT_PART_BYTES).await?;
         let mut stream = client.server_streaming(request, path, codec).await?.into_inner();
-        while stream.message().await?.is_some() {}
+        let mut pace = OutputPace::default();
+        while stream.message().await?.is_some() {
+            pace.note(0).await;
+        }
         Ok(())
     }
-}
 
-pub(super) fn to_struct(members: &Map<String, Json>) -> Struct {
-    let fields = members.iter().map(|(name, json)| (name.clone(), to_value(json)));
-    Struct { fields: fields.collect() }
-}
-
-fn to_value(json: &Json) -> Value {
-    let kind = match json {
-        Json::Null => Kind::NullValue(0),
-        Json::Bool(flag) => Kind::BoolValue(*flag),
-        Json::Number(number) => match number.as_f64() {
-            Some(number) => Kind::NumberValue(number),
-            None => Kind::StringValue(number.to_string()),
-        },
-        Json::String(text) => Kind::StringValue(text.clone()),
-        Json::Array(items) => {
-            Kind::ListValue(ListValue { values: items.iter().map(to_value).collect() })
-        }
-        Json::Object(members) => Kind::StructValue(to_struct(members)),
-    };
-    Value { kind: Some(kind) }
+    /// Tells the plugin where it reaches the node. Returns when the plugin ends.
+    pub(crate) async fn announce(self, address: BrokeredAddress) -> Result<(), Status> {
+        let path = PathAndQuery::from_static("/plugin.GRPCBroker/StartStream");
+        let request = Request::new(stream::iter([address]).chain(stream::pending()));
+        let mut client = self.client(OUTPUT_PART_BYTES).await?;
+        let codec = ProstCodec::<BrokeredAddress, ()>::new();
+        let mut stream = client.streaming(request, path, codec).await?.into_inner();
+        stream.message().await.map(drop)
+    }
 }

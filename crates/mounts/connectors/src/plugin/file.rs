@@ -7,13 +7,36 @@ use super::Program;
 use data_encoding::HEXLOWER;
 use rustix::fs::{MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memfd_create};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::Path;
 
-/// Maximum size of a database plugin's file in bytes.
+/// Maximum size of a plugin's file in bytes.
 const FILE_BYTES_MAX: u64 = 512 * 1024 * 1024;
+
+/// The inode, the size and the time of the last change of a file.
+type FileState = (u64, u64, i64, i64);
+
+/// The results for files by name and checksum, so that only a changed file is read again.
+#[derive(Default)]
+pub struct CheckedFiles(BTreeMap<(String, String), (FileState, Result<(), String>)>);
+
+impl CheckedFiles {
+    pub(super) fn check(&mut self, directory: &Path, program: &Program) -> Result<(), String> {
+        let verify = || verified_copy(directory, program).map(drop);
+        let Ok(facts) = directory.join(&program.command).metadata() else {
+            return verify();
+        };
+        let state = (facts.ino(), facts.len(), facts.ctime(), facts.ctime_nsec());
+        let key = (program.command.clone(), program.sha256.clone());
+        let known = self.0.remove(&key).filter(|(then, _)| *then == state);
+        let result = known.map_or_else(verify, |(_, result)| result);
+        self.0.insert(key, (state, result.clone()));
+        result
+    }
+}
 
 /// The error says what is wrong with the file, but not what it contains.
 pub(super) fn verified_copy(directory: &Path, program: &Program) -> Result<File, String> {
