@@ -2,6 +2,7 @@
 
 pub(crate) mod crossings;
 mod database;
+mod requests;
 
 use holdfast_tests::{Cluster, Http, Response, client_program, eventually, printed};
 use serde_json::{Value as Json, json};
