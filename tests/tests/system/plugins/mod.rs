@@ -2,6 +2,8 @@
 
 pub(crate) mod crossings;
 mod database;
+mod faults;
+mod logins;
 mod requests;
 
 use holdfast_tests::{Cluster, Http, Response, client_program, eventually, printed};
