@@ -4,6 +4,7 @@ pub(crate) mod crossings;
 mod database;
 mod faults;
 mod logins;
+mod published;
 mod requests;
 
 use holdfast_tests::{Cluster, Http, Response, client_program, eventually, printed};
