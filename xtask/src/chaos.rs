@@ -32,10 +32,12 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     build(places, profile)?;
     let mut harness = harness(places, profile);
     let args = args.rest();
-    let may_use_agent = |arg: &String| {
-        arg.contains("agent") || ["sweep", "doctor", "reproduce"].contains(&arg.as_str())
+    let may_need_programs = |arg: &String| {
+        arg.contains("agent")
+            || arg.contains("plugin")
+            || ["sweep", "doctor", "reproduce"].contains(&arg.as_str())
     };
-    if args.iter().any(may_use_agent) {
+    if args.iter().any(may_need_programs) {
         add_clients(places, &mut harness);
     }
     match args.as_slice() {
@@ -62,10 +64,10 @@ pub(crate) fn ci(places: &Places, shim: &OsStr, progress: &mut Progress) -> Resu
     Ok(notes.collect::<Vec<_>>().join("; "))
 }
 
-/// Installs the clients that run behind the agent. Without them, the harness reports their scenario as unsupported.
+/// Installs the clients that run behind the agent, and the plugins. Without them, the harness reports their scenarios as unsupported.
 fn add_clients(places: &Places, harness: &mut Command) {
     let mut progress = Progress::start(places, "clients");
-    for name in ["HOLDFAST_PYTHON", "HOLDFAST_GO"] {
+    for name in ["HOLDFAST_PYTHON", "HOLDFAST_GO", "HOLDFAST_PLUGINS"] {
         match install_for_test(places, name, &mut progress) {
             Ok(variable) => _ = harness.envs(variable),
             Err(error) => eprintln!("warning: cannot set {name}: {error:#}"),

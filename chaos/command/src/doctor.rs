@@ -72,6 +72,9 @@ pub(crate) fn missing(scenario: &Scenario) -> Option<String> {
     {
         return Some(error.to_string());
     }
+    if let Err(error) = crate::plugin::find(scenario) {
+        return Some(error.to_string());
+    }
     let mut needs = scenario.faults();
     needs.retain(|name| catalogue::find(name).is_some_and(needs_test));
     if scenario.cluster.disk == Disk::Image {

@@ -20,6 +20,7 @@ mod faults;
 mod judge;
 mod mutants;
 mod network_namespace;
+mod plugin;
 mod report;
 mod runner;
 mod scenario;

@@ -106,6 +106,9 @@ pub(crate) fn judge_history(history: &History, scenario: Option<&Scenario>) -> V
 /// Nodes in `lost` need not recover.
 fn check_history(history: &History, scenario: &Scenario, lost: &BTreeSet<u64>) -> Vec<Verdict> {
     let mut verdicts = judge_all(history, &scenario.claims(), BOUNDS);
+    if scenario.workload.kv_plugin.is_some() {
+        crate::plugin::check_durability(history, &mut verdicts);
+    }
     let liveness = verdicts.iter().position(|verdict| verdict.checker == "liveness");
     if let Some(place) = liveness {
         if scenario.must_recover() {

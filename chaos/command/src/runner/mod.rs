@@ -14,9 +14,9 @@ pub(crate) use testbed::Testbed;
 use crate::agent::{self, AgentLoad};
 use crate::evidence::Evidence;
 use crate::judge::judge;
-use crate::report;
 use crate::schedule::schedule;
 use crate::terminal::Progress;
+use crate::{plugin, report};
 use anyhow::{Context, anyhow, bail};
 use holdfast_check::{History, Ruling};
 use holdfast_report::{Level, NodeInfo, Run, Skipped};
@@ -148,6 +148,9 @@ async fn run_in(
     }
     let evidence = Evidence::gather(&mut testbed, &facts.damaged, &canaries)?;
     history.logs = evidence.logs();
+    if scenario.workload.kv_plugin.is_some() {
+        plugin::remove_indexes(&mut history.operations);
+    }
     evidence.add_digests(&mut history.samples, &facts.damaged);
     progress.show("checking");
     let mut verdicts = judge(scenario, &history, &facts, &evidence);
@@ -201,6 +204,7 @@ async fn work(
         _asked = stop.wait_for(|stop| *stop) => bail!("interrupted"),
     }
     progress.show("starting clients");
+    plugin::register(scenario, &testbed.cluster).await?;
     let writers = total_loss::prepare(testbed).await?;
     let recorder = Recorder::new(OPERATIONS_MAX);
     let target = testbed.cluster.target();

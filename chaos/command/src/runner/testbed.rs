@@ -82,6 +82,9 @@ impl Testbed {
                 shims.insert(id, Arc::new(shim));
             }
         }
+        if let Some((directory, _)) = crate::plugin::find(scenario)? {
+            cluster.servers.share_plugin_directory(&directory);
+        }
         let archive = scenario.expect.rpo.map(|_| dir.join("archive"));
         if let Some(archive) = &archive {
             cluster.servers.share_snapshot_directory(archive);

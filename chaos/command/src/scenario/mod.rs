@@ -39,7 +39,7 @@ shipped! {
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
     "lying-fsync-control" "clock-jump" "clock-drift" "seal-unseal-storm" "token-storm"
     "hung-disk-home" "slow-disk-all" "slow-disk-election" "dead-address" "demote-after-kill"
-    "partition-heal" "clock-ahead-restart" "total-loss" "agent-failover"
+    "partition-heal" "clock-ahead-restart" "total-loss" "agent-failover" "plugin-failover"
 }
 
 /// A scenario.

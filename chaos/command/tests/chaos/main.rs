@@ -4,3 +4,4 @@ mod agent;
 mod azurite;
 mod broken_server;
 mod gameday;
+mod plugin;

@@ -25,6 +25,9 @@ pub struct Plan {
     pub timeout_ms: u64,
     /// Whether and how often key holders seal the cluster.
     pub sealing: Option<Sealing>,
+    /// The name under which Vault's KV plugin is registered, if it keeps the secrets in place of the built-in engine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kv_plugin: Option<String>,
 }
 
 impl Default for Plan {
@@ -39,6 +42,7 @@ impl Default for Plan {
             freshness: FreshnessMix::default(),
             timeout_ms: 2_000,
             sealing: None,
+            kv_plugin: None,
         }
     }
 }

@@ -69,7 +69,8 @@ impl Session {
             "path \"{probe}\" {{ capabilities = [\"read\"] }}\n\
              path \"auth/token/create\" {{ capabilities = [\"update\"] }}\n"
         );
-        let kv = json!({ "type": "kv", "options": { "version": "2" } });
+        let engine = self.plan.kv_plugin.as_deref().unwrap_or("kv");
+        let kv = json!({ "type": engine, "options": { "version": "2" } });
         let role = json!({ "role_id": self.name("role"), "secret_id_num_uses": 1 });
         [
             (format!("sys/mounts/{}", self.name("kv")), kv),
