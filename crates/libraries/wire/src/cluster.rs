@@ -266,6 +266,8 @@ pub struct MigrationStatus {
     pub suspended: Option<Vec<String>>,
     /// `None` from a server that predates the setting, and so differs from Vault.
     pub create_update: Option<CreateUpdateStatus>,
+    /// The external plugins whose mounts can move, each as `secret/NAME` or `auth/NAME`. `None` from a server that runs none.
+    pub plugins: Option<Vec<String>>,
 }
 
 /// `create_update` in the response of `sys/migration`. While the setting is on, its lists are empty.

@@ -60,7 +60,9 @@ pub fn own_data_name(mount: MountId) -> Name {
 
 /// Notes that a client has written to a migrated mount.
 pub fn note_write(ctx: &mut SysContext<'_>, operation: Operation) -> Result<(), TxnError> {
-    let writes = matches!(operation, Operation::Write | Operation::Patch) && ctx.txn.has_writes();
+    // A plugin writes later. That of a secrets engine does not run yet.
+    let may_write = ctx.txn.has_writes() || ctx.mount.plugin.is_some() && ctx.mount.is_auth();
+    let writes = matches!(operation, Operation::Write | Operation::Patch) && may_write;
     if !writes || ctx.mount.is_builtin() {
         return Ok(());
     }

@@ -7,7 +7,7 @@
 //!
 //! Work that waits stays due and commits nothing, so it uses up no retries.
 
-use crate::{Core, migration};
+use crate::{Core, migration, suspension};
 use holdfast_barrier::{Barrier, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::{Asker, Trust};
 use holdfast_connectors::plugin::PluginSettings;
@@ -20,6 +20,7 @@ use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+const MOVING: &str = "the mount's plugin waits until `holdfast migrate` has moved its records; if that command was interrupted, run it again";
 pub const PAUSED: &str = "outgoing work is paused, because the snapshot of another cluster was restored; when that cluster is out of service, run `holdfast operator resume` (compatibility.resume_after_restore in the node configuration restores without this pause)";
 
 impl Core {
@@ -53,7 +54,16 @@ pub fn plugins(barrier: &Arc<Barrier>, settings: PluginSettings) -> Arc<PluginMo
 }
 
 /// A secrets plugin does not run during any pause. Its start alone can rotate a password that another server still uses.
+///
+/// An auth plugin does, so that operators can log in. It only waits until a migration has brought all of its records.
 fn check_unpaused(txn: &mut Txn, mount: &MountEntry) -> Result<(), Refusal> {
+    if mount.is_auth() {
+        let is_moving = suspension::last_run(txn)?.is_some_and(|run| run.outcome == "begun");
+        if is_moving && migration::is_held(txn, mount.id)? {
+            return Err(Refusal::Unavailable(MOVING.to_owned()));
+        }
+        return Ok(());
+    }
     if txn.is_outbound_paused()? {
         return Err(Refusal::Unavailable(PAUSED.to_owned()));
     }

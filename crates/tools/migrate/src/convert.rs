@@ -13,11 +13,11 @@ const SHOWN_COMPONENTS_MAX: usize = 2;
 pub(crate) fn all(
     storage: &dyn Storage,
     terms: &[Term],
-    options: Options,
+    options: &Options,
     sink: &mut dyn Sink,
 ) -> Result<Places, Error> {
     let root = View::new(storage, "");
-    let tables = tables::load(&root, sink)?;
+    let tables = tables::load(&root, &options.plugins, sink)?;
     let source = Source { root, namespaces: &tables.namespaces, terms, options };
     for (namespace, settings) in source.namespaces.iter().zip(tables.settings) {
         let mounts = sys::before(namespace, settings, sink)?;

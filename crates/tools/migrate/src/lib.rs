@@ -10,6 +10,7 @@ mod engines;
 mod identity;
 mod item;
 mod leases;
+mod plugins;
 mod record;
 mod snapshot;
 mod source;
@@ -25,10 +26,12 @@ pub use snapshot::{Archive, SealKind, Snapshot};
 pub use sys::{is_initial_policy, stand_in_policy};
 
 /// The operator's choices.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// Whether tokens with the policy `root` move.
     pub root_tokens: bool,
+    /// The external plugins whose mounts move, each as `secret/NAME` or `auth/NAME`.
+    pub plugins: Vec<String>,
 }
 
 /// Why a snapshot or one of its records cannot be read. The text never contains a secret.

@@ -13,8 +13,17 @@ pub(crate) struct Mount<'a> {
     pub(crate) backend_aware_uuid: String,
     /// The option `version`; empty if it is not set.
     pub(crate) version: String,
+    /// It becomes the mount of an external plugin.
+    pub(crate) is_plugin: bool,
     /// Its storage: `logical/UUID/`, `auth/UUID/`, or `sys/token/` for the token store.
     pub(crate) view: View<'a>,
+}
+
+impl Mount<'_> {
+    /// Whether Holdfast has or runs its type, if it is an auth method.
+    pub(crate) fn is_known_method(&self) -> bool {
+        self.is_plugin || crate::auth::KINDS.contains(&self.kind.as_str())
+    }
 }
 
 /// A namespace of the source.
@@ -41,5 +50,5 @@ pub(crate) struct Source<'a> {
     pub(crate) root: View<'a>,
     pub(crate) namespaces: &'a [Namespace<'a>],
     pub(crate) terms: &'a [Term],
-    pub(crate) options: crate::Options,
+    pub(crate) options: &'a crate::Options,
 }

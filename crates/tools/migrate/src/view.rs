@@ -9,6 +9,11 @@ pub(crate) trait Storage {
     /// The plaintext, decompressed. Marks the key.
     fn get(&self, key: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error>;
 
+    /// Like [`Self::get`], but not decompressed.
+    fn verbatim(&self, key: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
+        self.get(key)
+    }
+
     /// All keys that begin with a prefix, in order.
     fn keys<'a>(&'a self, prefix: &str) -> Box<dyn Iterator<Item = &'a str> + 'a>;
 
@@ -39,6 +44,10 @@ impl<'a> View<'a> {
 
     pub(crate) fn bytes(&self, key: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
         self.storage.get(&format!("{}{key}", self.prefix))
+    }
+
+    pub(crate) fn verbatim(&self, key: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
+        self.storage.verbatim(&format!("{}{key}", self.prefix))
     }
 
     /// A value that is a JSON object.

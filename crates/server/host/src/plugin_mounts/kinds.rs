@@ -1,7 +1,7 @@
 //! The two kinds that serve the mounts of plugins. Their handlers only build the plugin's request.
 
 use super::calls::{self, CallPurpose};
-use super::{leases, logins, response, storage};
+use super::{imports, leases, logins, response, storage};
 use data_encoding::HEXLOWER;
 use holdfast_barrier::FormatGate;
 use holdfast_connectors::plugin::backend::MESSAGE_BYTES_MAX;
@@ -34,6 +34,7 @@ const fn kind(class: Class) -> Kind {
         .since_format(FormatGate::PLUGIN_MOUNTS)
         .leases(&leases::HANDLERS)
         .jobs(JOBS)
+        .imports(&[imports::IMPORTS])
 }
 
 const PATH: &[Field] = &[in_path("path", "Path within the mount.")];

@@ -14,6 +14,7 @@
 
 mod calls;
 pub mod fence;
+pub mod imports;
 mod installed;
 mod instance;
 mod kinds;
@@ -26,7 +27,7 @@ mod supervisor;
 
 pub use calls::{CallAnswer, CallFault, CallPurpose, PluginCall};
 pub use kinds::{KINDS, routes};
-pub use storage::create;
+pub use storage::{backend_uuid, create};
 pub use supervisor::in_use;
 
 use crate::plugin_catalog;
@@ -43,7 +44,7 @@ tokio::task_local! {
     static MOUNTS: Arc<PluginMounts>;
 }
 
-/// Refuses a mount whose secrets plugin must not run now.
+/// Refuses a mount whose plugin must not run now.
 pub type CheckUnpaused = fn(&mut Txn, &MountEntry) -> Result<(), Refusal>;
 
 /// The external plugins of one node.

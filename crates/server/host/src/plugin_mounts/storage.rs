@@ -25,20 +25,20 @@ const BACKEND_UUID: &str = "backend uuid";
 const ROOT: NamespaceId = NamespaceId::ROOT;
 
 /// Writes the first records of a new mount.
-pub fn create(txn: &mut Txn, mount: MountId) -> Result<(), Refusal> {
+pub fn create(txn: &mut Txn, mount: MountId, backend_uuid: &str) -> Result<(), Refusal> {
     fence::claim(txn, mount, PluginInstance::default())?;
     let mut txn = MountTxn::new(txn, ROOT, mount);
-    Ok(txn.put(&txn.root().with(BACKEND_UUID), mount.to_string().into_bytes().into())?)
+    Ok(txn.put(&txn.root().with(BACKEND_UUID), backend_uuid.as_bytes().to_vec().into())?)
 }
 
-pub(super) fn backend_uuid(txn: &mut Txn, mount: MountId) -> Result<String, TxnError> {
+pub fn backend_uuid(txn: &mut Txn, mount: MountId) -> Result<String, TxnError> {
     let mut txn = MountTxn::new(txn, ROOT, mount);
     let stored = txn.get(&txn.root().with(BACKEND_UUID))?;
     let uuid = stored.and_then(|bytes| String::from_utf8(bytes.to_vec()).ok());
     uuid.ok_or(TxnError::Corrupt(BACKEND_UUID))
 }
 
-fn name_of(txn: &MountTxn<'_>, key: &str) -> MountName {
+pub(super) fn name_of(txn: &MountTxn<'_>, key: &str) -> MountName {
     txn.root().with(DATA).with_all(key.split('/'))
 }
 

@@ -133,10 +133,7 @@ impl PluginMounts {
         let entry = in_use(txn, mount)?;
         let entry = entry.ok_or_else(|| Refusal::Invalid("the mount was disabled".to_owned()))?;
         let plugin = entry.plugin.as_ref().ok_or(Refusal::Internal("mount without a plugin"))?;
-        // Operators must be able to log in during a pause.
-        if !entry.is_auth() {
-            (self.check_unpaused)(txn, &entry)?;
-        }
+        (self.check_unpaused)(txn, &entry)?;
         let of = PluginType::of_mount(entry.is_auth());
         let program = plugin_catalog::registered(txn, of, &entry.kind, &plugin.version)?;
         let program = program.ok_or_else(|| {

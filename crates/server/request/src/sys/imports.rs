@@ -11,6 +11,7 @@ use holdfast_contract::{
     decode, described, join, mounts, route_call,
 };
 use holdfast_core::migration;
+use holdfast_host::plugin_mounts;
 use holdfast_types::{CanonPath, Date, rfc3339};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -42,6 +43,8 @@ struct Mount {
     options: BTreeMap<String, String>,
     /// The fields of `tune`. Those that are missing get their defaults.
     settings: Object,
+    /// For the mount of an external plugin, which names its keys after this ID.
+    backend_uuid: Option<String>,
 }
 
 /// An ACL policy. Its key is its name.
@@ -134,6 +137,9 @@ fn mount_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refu
     let mut state = shown(&entry);
     // An upgrade changes it.
     state["running_plugin_version"] = Json::Null;
+    if entry.plugin.is_some() {
+        state["running_sha256"] = Json::Null;
+    }
     Ok(Some(state))
 }
 
@@ -197,15 +203,24 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
         return replace(ctx, old, &entry);
     }
     check_path("key", path)?;
-    let (mut entry, kind) = new_entry(ctx, path, &mount.kind, options)?;
+    let (mut entry, kind) = if mount.backend_uuid.is_some() {
+        let plugin = (mount.kind.as_str(), settings.text("plugin_version").unwrap_or_default());
+        let missing = || Refusal::field("type", "is not a registered plugin; register it again");
+        super::plugin_mounts::new_entry(ctx, path, plugin, &options)?.ok_or_else(missing)?
+    } else {
+        new_entry(ctx, path, &mount.kind, options)?
+    };
     entry.accessor = mount.accessor;
     mount_settings::apply(&mut entry, &settings)?;
     if let Some(old) = old {
+        let old_uuid = old.plugin.as_ref().map(|_| plugin_mounts::backend_uuid(ctx.txn, old.id));
         // A mount of an earlier migration has been in use since, like one that was enabled here.
         let is_imported = ctx.txn.contains(&migration::mount_name(old.id))?;
         let is_recreated =
             is_imported && (old.accessor != entry.accessor || old.kind != entry.kind);
-        let fits = old.kind == entry.kind && old.version <= entry.version;
+        let fits = old.kind == entry.kind
+            && old.version <= entry.version
+            && old_uuid.transpose()? == mount.backend_uuid;
         if fits && !is_recreated {
             let version = std::mem::replace(&mut entry.version, old.version.clone());
             (entry.id, entry.created_ms, entry.upgraded_ms) =
@@ -217,13 +232,16 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
         }
         // No snapshot could bring back what clients wrote to this mount.
         if !is_recreated && !is_empty(ctx, &old)? {
-            let text = "differs from the type or version of the mount at this path; move or disable that mount";
+            let text = "differs from the type or version of the mount at this path, or that is another mount of the plugin; move or disable that mount";
             return Err(Refusal::field("type", text));
         }
         removal::begin(ctx.txn, ctx.namespace, &old)?;
         mounts::add_in_place(ctx.txn, ctx.namespace, &entry)?;
     } else {
         mounts::add(ctx.txn, ctx.namespace, &entry)?;
+    }
+    if let Some(uuid) = &mount.backend_uuid {
+        plugin_mounts::create(ctx.txn, entry.id, uuid)?;
     }
     start(ctx, &entry, kind)?;
     Ok(mounts::mark_imported(ctx.txn, ctx.namespace, &entry.accessor)?)

@@ -280,8 +280,12 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call, path: &str) -> Result<Reply, Re
     let written = written_type(call)?;
     check_type(ctx, call, written)?;
     let options = call.fields.text_map("options").unwrap_or_default().to_vec();
-    let (mut entry, kind) = match plugin_mounts::new_entry(ctx, call, (path, written), &options)? {
-        Some(of_plugin) => of_plugin,
+    let plugin = (written, plugin_mounts::asked_version(call));
+    let (mut entry, kind) = match plugin_mounts::new_entry(ctx, path, plugin, &options)? {
+        Some((entry, kind)) => {
+            holdfast_host::plugin_mounts::create(ctx.txn, entry.id, &entry.id.to_string())?;
+            (entry, kind)
+        }
         None => new_entry(ctx, path, written, options)?,
     };
     let warnings = mount_settings::apply(&mut entry, &call.fields)?;

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 const VERSION: &str = "plugin_version";
 
 /// The version in a call; empty if it has none.
-fn asked_version(call: &Call) -> &str {
+pub(super) fn asked_version(call: &Call) -> &str {
     let in_config = call.fields.json("config").and_then(|config| config.get(VERSION)?.as_str());
     [call.fields.text(VERSION), in_config]
         .into_iter()
@@ -25,16 +25,16 @@ fn unknown_version(name: &str) -> Refusal {
     Refusal::field(VERSION, &text)
 }
 
-/// Like [`super::mounts::new_entry`], and writes the plugin's first records. `None` if no plugin has this name.
+/// Like [`super::mounts::new_entry`]. `None` if no plugin has this name.
 pub(super) fn new_entry(
     ctx: &mut SysContext<'_>,
-    call: &Call,
-    (path, name): (&str, &str),
+    path: &str,
+    (name, version): (&str, &str),
     options: &[(String, String)],
 ) -> Result<Option<(MountEntry, &'static Kind)>, Refusal> {
     let is_auth = path.starts_with("auth/");
     let of = PluginType::of_mount(is_auth);
-    let Some(program) = plugin_catalog::choose(ctx, of, name, asked_version(call))? else {
+    let Some(program) = plugin_catalog::choose(ctx, of, name, version)? else {
         if plugin_catalog::choose(ctx, of, name, "")?.is_some() {
             return Err(unknown_version(name));
         }
@@ -53,14 +53,18 @@ pub(super) fn new_entry(
     let kind = ctx.kinds.of_plugins(if is_auth { Class::Auth } else { Class::Secret });
     let kind = kind.ok_or(Refusal::Internal("no kind for plugins"))?;
     let new = MountEntry::new(ctx.txn, path, kind);
+    let tried = match probe::for_mount(ctx, of, &program, options) {
+        // This evaluation is not committed, but the dry run of a migration goes on with the mount's records.
+        Err(Refusal::Waiting) => MountPlugin::default(),
+        tried => tried?,
+    };
     let entry = MountEntry {
         kind: program.name.clone(),
         accessor: new.accessor.replacen(Kind::PLUGIN, name, 1),
         options: options.to_vec(),
-        plugin: Some(Box::new(probe::for_mount(ctx, of, &program, options)?)),
+        plugin: Some(Box::new(tried)),
         ..new
     };
-    plugin_mounts::create(ctx.txn, entry.id)?;
     Ok(Some((entry, kind)))
 }
 

@@ -1,20 +1,21 @@
 //! What an auth method needs to renew a token that Vault has issued.
 
 use super::refused;
-use crate::Error;
 use crate::record::Record;
 use crate::source::Mount;
+use crate::{Error, plugins};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
 /// The `alias`, `policies`, `role` and `proof` of a token, from the `auth` object of its lease. If Vault has not kept what
-/// a renewal needs, the token is valid until it expires, and its renewal fails.
-pub(crate) fn issuer(mount: &Mount<'_>, auth: &Json) -> Result<Json, Error> {
+/// a renewal needs, the token is valid until it expires, and its renewal fails. `login` is the path and the date of its login.
+pub(crate) fn issuer(mount: &Mount<'_>, auth: &Json, login: (&str, u64)) -> Result<Json, Error> {
     let meta = |name: &str| text(&auth["metadata"][name]);
     // Earlier versions have some of these in the metadata.
     let internal = |name: &str| auth["internal_data"][name].as_str().unwrap_or(meta(name));
     let mut alias = text(&auth["alias"]["name"]).to_owned();
     let (role, proof) = match mount.kind.as_str() {
+        _ if mount.is_plugin => ("", plugins::proof(mount, auth, policies(auth), login)?),
         "approle" => {
             // Vault finds the role by its name, and Holdfast by its current ID.
             let role = internal("role_name");

@@ -124,7 +124,6 @@ pub fn translate(files: &[(&str, &str)]) -> Result<Translated, Error> {
     out.set("vault_metrics", true);
     if let Some(directory) = vault.text("plugin_directory") {
         out.section("[plugins]");
-        out.comment("Only database plugins run.");
         out.set("directory", directory);
     }
     for (at, (label, block)) in seals.into_iter().enumerate() {

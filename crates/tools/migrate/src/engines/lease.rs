@@ -8,6 +8,9 @@ use serde_json::Value as Json;
 
 /// The kind's own data for one of Vault's lease records; `None` if there is nothing to revoke.
 pub(crate) fn data(mount: &Mount<'_>, lease: &Json) -> Result<Option<Json>, Error> {
+    if mount.is_plugin {
+        return crate::plugins::lease(mount, lease);
+    }
     let internal = Record::of(lease["secret"]["internal_data"].clone())?;
     match mount.kind.as_str() {
         "aws" => aws::lease(internal, lease).map(Some),

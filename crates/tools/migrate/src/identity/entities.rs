@@ -2,10 +2,10 @@
 
 use super::protobuf::{Alias, Entity, Group, LocalAliases, milliseconds, unpack};
 use super::{is_of, mfa};
+use crate::Error;
 use crate::item::Out;
 use crate::source::{Mount, Namespace};
 use crate::view::View;
-use crate::{Error, auth};
 use data_encoding::BASE64URL_NOPAD;
 use holdfast_types::CanonPath;
 use serde_json::json;
@@ -237,8 +237,7 @@ impl Conversion<'_> {
             return Ok(());
         }
         let mount = self.mounts.get(accessor).copied();
-        let Some(mount) = mount
-            .filter(|mount| mount.kind == "token" || auth::KINDS.contains(&mount.kind.as_str()))
+        let Some(mount) = mount.filter(|mount| mount.kind == "token" || mount.is_known_method())
         else {
             *self.left.entry(accessor.to_owned()).or_default() += 1;
             return Ok(());
@@ -350,6 +349,7 @@ mod tests {
             accessor: "acc".to_owned(),
             backend_aware_uuid: String::new(),
             version: String::new(),
+            is_plugin: false,
             view: view.clone(),
         };
         let namespace =

@@ -136,12 +136,16 @@ impl<'a> Barrier<'a> {
 
 impl Storage for Barrier<'_> {
     fn get(&self, key: &str) -> Result<Option<Secret>, Error> {
+        self.verbatim(key)?.map(decompress).transpose()
+    }
+
+    fn verbatim(&self, key: &str) -> Result<Option<Secret>, Error> {
         let Some(position) = self.state.position(key) else {
             return Ok(None);
         };
         self.marks[position].set(true);
         let value = open(key, &self.state.value_at(position)?, |term| self.ciphers.get(&term));
-        decompress(value.map_err(|why| Error::Record(format!("it {why}")))?).map(Some)
+        value.map(Some).map_err(|why| Error::Record(format!("it {why}")))
     }
 
     fn keys<'a>(&'a self, prefix: &str) -> Box<dyn Iterator<Item = &'a str> + 'a> {

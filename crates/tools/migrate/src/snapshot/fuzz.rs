@@ -117,7 +117,7 @@ impl Sink for Lines {
 
 pub(super) fn results(snapshot: &Snapshot) -> Option<Vec<String>> {
     let mut lines = Lines(Vec::new());
-    snapshot.convert(Options::default(), &mut lines).ok()?;
+    snapshot.convert(&Options::default(), &mut lines).ok()?;
     Some(lines.0)
 }
 

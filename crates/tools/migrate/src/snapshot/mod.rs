@@ -272,7 +272,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// When the tables of mounts cannot be read, or the sink stops the conversion.
-    pub fn convert(&self, options: Options, sink: &mut dyn Sink) -> Result<(), Error> {
+    pub fn convert(&self, options: &Options, sink: &mut dyn Sink) -> Result<(), Error> {
         let barrier = Barrier::new(&self.state, &self.keyring);
         let places = convert::all(&barrier, &self.keyring.terms, options, sink)?;
         if self.keyring.is_scheduled {

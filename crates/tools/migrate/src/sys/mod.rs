@@ -5,13 +5,13 @@ pub(crate) mod policy_text;
 mod settings;
 pub(crate) mod tables;
 
-pub(crate) use settings::after;
+pub(crate) use settings::{after, quoted};
 
 use crate::engines::{self, Convert};
 use crate::item::Out;
 use crate::record::Record;
 use crate::source::{Mount, Namespace};
-use crate::{Error, Sink, auth};
+use crate::{Error, Sink, auth, plugins};
 pub use policies::{is_initial_policy, stand_in_policy};
 use serde_json::json;
 use tables::{Rest, Settings};
@@ -50,7 +50,7 @@ pub(crate) fn before<'n, 'a>(
         }
         let mut has_moved = false;
         out.on(&mount.path).attempt("", |out| {
-            convert_mount(mount, rest, out)?;
+            convert_mount(namespace, mount, rest, out)?;
             has_moved = true;
             Ok(())
         })?;
@@ -64,6 +64,9 @@ pub(crate) fn before<'n, 'a>(
 }
 
 fn conversion(mount: &Mount<'_>) -> Option<Convert> {
+    if mount.is_plugin {
+        return Some(plugins::convert);
+    }
     if !mount.path.starts_with("auth/") {
         return engines::conversion(&mount.kind);
     }
@@ -71,7 +74,12 @@ fn conversion(mount: &Mount<'_>) -> Option<Convert> {
     auth::KINDS.contains(&mount.kind.as_str()).then_some(convert)
 }
 
-fn convert_mount(mount: &Mount<'_>, rest: Rest, out: &mut Out<'_>) -> Result<(), Error> {
+fn convert_mount(
+    namespace: &Namespace<'_>,
+    mount: &Mount<'_>,
+    rest: Rest,
+    out: &mut Out<'_>,
+) -> Result<(), Error> {
     let Rest { written_type, options, mut config, mut entry } = rest;
     let is_auth = mount.path.starts_with("auth/");
     let is_external = !entry.text("running_sha256")?.is_empty();
@@ -82,8 +90,10 @@ fn convert_mount(mount: &Mount<'_>, rest: Rest, out: &mut Out<'_>) -> Result<(),
             (false, false) => "secrets engine",
         };
         let count = mount.view.names("").count();
+        let advice = plugins::advice(namespace, mount, &entry.text("plugin_version")?)?;
+        let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
         return Err(Error::Record(format!(
-            "Holdfast does not have the {class} {written_type}, so the mount and its records stay behind ({count})"
+            "Holdfast does not have the {class} {written_type}, so the mount and its records stay behind ({count}){advice}"
         )));
     }
     if entry.get::<bool>("tainted")? {
@@ -102,7 +112,10 @@ fn convert_mount(mount: &Mount<'_>, rest: Rest, out: &mut Out<'_>) -> Result<(),
     for record in [entry, config, lockout] {
         record.report_rest("", out);
     }
-    let data = json!({ "type": written_type, "accessor": mount.accessor, "options": options, "settings": settings });
+    let mut data = json!({ "type": written_type, "accessor": mount.accessor, "options": options, "settings": settings });
+    if mount.is_plugin {
+        plugins::add_to_mount(mount, &mut data)?;
+    }
     let label = if is_auth { "auth methods" } else { "secrets engines" };
     out.on("sys/").import(label, "mount", &mount.path, data)
 }

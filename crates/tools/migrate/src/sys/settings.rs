@@ -50,7 +50,7 @@ pub(crate) fn after(source: &Source<'_>, out: &mut Out<'_>) -> Result<(), Error>
 }
 
 /// A word for a POSIX shell.
-fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=".contains(c);
     if word.chars().all(is_plain) {
         word.to_owned()
@@ -91,12 +91,12 @@ fn audit_devices(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
 fn plugins(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     let catalog = root.below("core/plugin-catalog/");
     for name in catalog.names("") {
-        let why = if name.starts_with("database/") {
-            "copy the plugin to plugins.directory on every node, and register it with `holdfast write sys/plugins/catalog/database/NAME`"
-        } else {
-            "Holdfast runs only database plugins, and pins no versions"
-        };
-        out.omit(&format!("plugins/catalog/{name}"), why);
+        let what = format!("plugins/catalog/{name}");
+        match name.split('/').next() {
+            Some("database") => out.omit(&what, "copy the plugin to plugins.directory on every node, and register it with `holdfast write sys/plugins/catalog/database/NAME`"),
+            Some("auth" | "secret") => out.note(&what, "registrations do not move; a mount that needs this one says so"),
+            _ => out.omit(&what, "Holdfast pins no versions, and each of its plugins has a type"),
+        }
     }
     catalog.ignore("");
     Ok(())

@@ -149,7 +149,12 @@ pub(super) fn split(path: &str) -> (&str, &str) {
     path.split_at(path.rfind('/').map_or(0, |at| at + 1))
 }
 
-pub(crate) fn load<'a>(root: &View<'a>, sink: &mut dyn Sink) -> Result<Tables<'a>, Error> {
+/// See [`crate::Options::plugins`].
+pub(crate) fn load<'a>(
+    root: &View<'a>,
+    plugins: &[String],
+    sink: &mut dyn Sink,
+) -> Result<Tables<'a>, Error> {
     let mut tables = Tables::default();
     let mut moving = BTreeSet::from([String::new()]);
     // Storage without transactions has the mounts of all namespaces in the root's tables.
@@ -170,8 +175,9 @@ pub(crate) fn load<'a>(root: &View<'a>, sink: &mut dyn Sink) -> Result<Tables<'a
         tables.places.insert(listed.prefix.clone(), path.clone());
         let mut mounts = Vec::new();
         for (class, record) in listed_mounts.remove(&listed.id).unwrap_or_default() {
-            let (mount, prefix, rest) =
+            let (mut mount, prefix, rest) =
                 mount(&view, class, record).map_err(|why| fatal("a mount", why))?;
+            mount.is_plugin = path.is_empty() && plugins.contains(&crate::plugins::id(&mount));
             tables
                 .places
                 .insert(format!("{}{prefix}", listed.prefix), format!("{path}{}", mount.path));
@@ -227,6 +233,7 @@ fn mount<'a>(
         accessor: record.text("accessor")?,
         backend_aware_uuid: record.text("backend_aware_uuid")?,
         version: options.get("version").cloned().unwrap_or_default(),
+        is_plugin: false,
         view: view.below(&prefix),
     };
     Ok((mount, prefix, Rest { written_type: written, options, config, entry: record }))

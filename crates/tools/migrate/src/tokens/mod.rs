@@ -139,8 +139,8 @@ impl Conversion<'_> {
         let namespace = self.namespace;
         let mut mounts = namespace.mounts.iter();
         let mount = mounts.find(|mount| token.path.starts_with(mount.path.as_str()));
-        if let Some(mount) = mount.filter(|mount| auth::KINDS.contains(&mount.kind.as_str())) {
-            match auth::issuer(mount, &token.auth) {
+        if let Some(mount) = mount.filter(|mount| mount.is_known_method()) {
+            match auth::issuer(mount, &token.auth, (&token.path, token.created_ms)) {
                 Ok(issuer) => {
                     data["login"] = json!({
                         "mount_path": mount.path,

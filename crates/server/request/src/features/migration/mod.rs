@@ -199,6 +199,7 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         last_run,
         suspended,
         create_update: Some(create_update::status(ctx.txn, ctx.kinds)?),
+        plugins: Some(holdfast_host::plugin_mounts::imports::plugins(ctx)?),
     };
     Ok(Reply::json(response(&facts, shown)))
 }

@@ -5,6 +5,7 @@ use holdfast_contract::{
     Call, Effect, FollowUp, Import, Kind, Matched, MountEntry, Namespace, Object, Operation,
     Refusal, Reply, Rewrite, Run, SysContext, SysImport, decode, mounts, namespaces, route_call,
 };
+use holdfast_host::plugin_mounts::imports::end_process;
 use holdfast_types::{CanonPath, MountId};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -126,6 +127,7 @@ impl<'a> Target<'a> {
     ) -> Result<Vec<String>, Refusal> {
         match self {
             Self::Import(import, key) => {
+                end_process(ctx)?;
                 (import.put)(&mut ctx.confined(), key, data).map(|()| Vec::new())
             }
             Self::SysImport(import, key) => (import.put)(ctx, key, data).map(|()| Vec::new()),
@@ -137,6 +139,7 @@ impl<'a> Target<'a> {
     pub(super) fn remove(&self, ctx: &mut SysContext<'_>) -> Result<bool, Refusal> {
         let (kind, path) = match self {
             Self::Import(import, key) => {
+                end_process(ctx)?;
                 return (import.remove)(&mut ctx.confined(), key).map(|()| true);
             }
             Self::SysImport(import, key) => return (import.remove)(ctx, key).map(|()| true),

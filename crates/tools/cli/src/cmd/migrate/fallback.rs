@@ -108,6 +108,8 @@ pub(super) fn suspension(line: &Line, is_stale: bool) -> Option<String> {
             None => Some(EVERYBODY.to_owned()),
         },
         (_, "token" | "batch exclusion") => Some(EVERYBODY.to_owned()),
+        // Only the plugin knows whom it concerns.
+        (_, "plugin value") => Some(id.place()),
         (_, "secret-id") => within(&format!("role/{}", id.key.split('/').next()?)),
         (_, import) => within(&id.key).filter(|_| is_stale || import == "record"),
     }

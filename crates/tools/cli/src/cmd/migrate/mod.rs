@@ -143,7 +143,8 @@ impl Migrate {
         let status = data_of(&checked.map_err(|failure| failure.with_hint(hint))?);
         let status = parse_status(&status)?;
         let (snapshot, index) = open::snapshot(&file, self.seal.as_deref()).await?;
-        let options = Options { root_tokens: self.root_tokens };
+        let plugins = status.plugins.clone().unwrap_or_default();
+        let options = Options { root_tokens: self.root_tokens, plugins };
         let settings = json!({
             "source": snapshot.cluster_id(),
             "index": index,
@@ -152,7 +153,7 @@ impl Migrate {
         });
         let mut sender = Sender::new(session, settings, Report::new(self.dry_run));
         sender.check().await?;
-        let mut plan = Plan::of(&snapshot, options, &status, &mut sender.report)?;
+        let mut plan = Plan::of(&snapshot, &options, &status, &mut sender.report)?;
         // If the token may not read Holdfast's audit devices, those of the source stay in the report.
         let devices = session.get("sys/audit").await.unwrap_or_default();
         sender.report.note_existing_devices(&devices["data"]);

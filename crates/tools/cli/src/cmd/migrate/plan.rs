@@ -49,7 +49,7 @@ impl Plan {
     /// The report gets the remarks, and counts all items as unchanged.
     pub(super) fn of(
         snapshot: &Snapshot,
-        options: Options,
+        options: &Options,
         status: &MigrationStatus,
         report: &mut Report,
     ) -> Result<Self, Failure> {

@@ -6,6 +6,8 @@ use super::send::{Id, Line, retried};
 use crate::failure::Failure;
 use crate::response::data_of;
 use crate::session::Session;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use holdfast_client::Request;
 use holdfast_contract::normal_name;
 use holdfast_migrate::{Item, Remark};
@@ -25,6 +27,8 @@ pub(super) struct PolicyNames {
     defined: BTreeSet<String>,
     /// Names and globs, each with the first record that has it.
     named: BTreeMap<String, String>,
+    /// The records of auth plugins that are not JSON, in lower case, each with its place. They can name any text in them.
+    opaque: Vec<(String, String)>,
     /// The paths of rules that can match more in Holdfast.
     rules: BTreeSet<String>,
 }
@@ -36,18 +40,40 @@ impl PolicyNames {
             let texts = item.data["text"].as_str().unwrap_or_default().split('"');
             let rules = texts.filter(|text| !text.is_ascii() || text.starts_with(CREATE));
             self.rules.extend(rules.map(|rule| rule.replace('+', "*")));
+        } else if id.mount.starts_with("auth/") && id.import == "plugin value" {
+            let value = STANDARD.decode(item.data["base64"].as_str().unwrap_or_default());
+            let (value, record) = (value.unwrap_or_default(), id.remark(item.label, "").what);
+            match serde_json::from_slice(&value) {
+                Ok(value) => self.add_of_plugin(&value, &record),
+                Err(_) => {
+                    self.opaque.push((String::from_utf8_lossy(&value).to_lowercase(), record))
+                }
+            }
         } else if id.mount.starts_with("auth/") || id.mount == "identity/" {
             let fields = item.data.get("fields").unwrap_or(&item.data);
             for value in FIELDS.map(|name| &fields[name]) {
-                let listed = value.as_array().into_iter().flatten().filter_map(Json::as_str);
-                for name in
-                    listed.chain(value.as_str().into_iter().flat_map(|text| text.split(',')))
-                {
-                    self.named
-                        .entry(name.trim().to_lowercase())
-                        .or_insert_with(|| id.remark(item.label, "").what);
-                }
+                self.add_names(value, || id.remark(item.label, "").what);
             }
+        }
+    }
+
+    fn add_names(&mut self, value: &Json, record: impl Fn() -> String) {
+        let listed = value.as_array().into_iter().flatten().filter_map(Json::as_str);
+        for name in listed.chain(value.as_str().into_iter().flat_map(|text| text.split(','))) {
+            self.named.entry(name.trim().to_lowercase()).or_insert_with(&record);
+        }
+    }
+
+    /// Takes the members whose names end in `policies`, at any depth.
+    fn add_of_plugin(&mut self, value: &Json, record: &str) {
+        for (name, member) in value.as_object().into_iter().flatten() {
+            if name.to_ascii_lowercase().ends_with("policies") {
+                self.add_names(member, || record.to_owned());
+            }
+            self.add_of_plugin(member, record);
+        }
+        for element in value.as_array().into_iter().flatten() {
+            self.add_of_plugin(element, record);
         }
     }
 
@@ -99,7 +125,9 @@ impl PolicyNames {
                 continue;
             }
             let found = self.named.iter().find(|(glob, _)| may_match(&normal_name(glob), name));
-            let record = found.map(|(_, record)| record.as_str());
+            let opaque = || self.opaque.iter().find(|(text, _)| text.contains(name));
+            let record = found.map(|(_, record)| record).or_else(|| Some(&opaque()?.1));
+            let record = record.map(String::as_str);
             if let Some(record) = record.or((name == "default").then_some("every token")) {
                 let why = format!(
                     "{record} would get Holdfast's own policy of this name, so nothing moves; rename that policy, or grant it to them with --keep-policy {name}"

@@ -308,7 +308,7 @@ impl<'a> Sender<'a> {
                 let has_removals = self.discarded.entry(line.id.place()).or_default();
                 *has_removals |= matches!(verdict, Verdict::Removed);
             }
-            if let (Some(path), Verdict::Moved(_) | Verdict::Uncertain(_)) =
+            if let (Some(path), Verdict::Moved(_) | Verdict::Uncertain(_) | Verdict::Unchecked) =
                 (line.id.described_mount(), &*verdict)
             {
                 self.mounts.insert(path, line.clone());

@@ -29,7 +29,7 @@ pub(super) fn start(
             bytes: 0,
             sender,
         };
-        snapshot.convert(options, &mut batches)?;
+        snapshot.convert(&options, &mut batches)?;
         batches.flush()
     });
     (receiver, converting)

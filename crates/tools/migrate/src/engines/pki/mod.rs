@@ -309,6 +309,7 @@ mod tests {
             accessor: String::new(),
             backend_aware_uuid: String::new(),
             version: String::new(),
+            is_plugin: false,
             view: View::new(&records, ""),
         };
         let mut items = Items::default();
