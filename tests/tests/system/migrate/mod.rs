@@ -8,7 +8,7 @@ mod kv;
 mod pki;
 mod properties;
 mod snapshot;
-mod source;
+pub(crate) mod source;
 mod switch;
 mod tokens;
 mod transit;

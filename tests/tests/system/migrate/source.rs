@@ -9,36 +9,41 @@ use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use tempfile::TempDir;
 
-pub(super) struct Move {
+pub(crate) struct Move {
     /// Vault, with its root token.
-    pub(super) old: Http,
+    pub(crate) old: Http,
     /// Holdfast, with its root token.
-    pub(super) new: Http,
-    pub(super) cluster: Cluster,
+    pub(crate) new: Http,
+    pub(crate) cluster: Cluster,
     /// Vault's URL.
-    pub(super) address: String,
-    pub(super) root_token: String,
+    pub(crate) address: String,
+    pub(crate) root_token: String,
     /// Three unseal keys in base64. Two are needed.
-    pub(super) shares: Vec<String>,
+    pub(crate) shares: Vec<String>,
     /// The program `vault`.
-    pub(super) program: PathBuf,
+    pub(crate) program: PathBuf,
     /// `None` stops Vault.
-    pub(super) vault: Option<Process>,
-    pub(super) home: TempDir,
+    pub(crate) vault: Option<Process>,
+    pub(crate) home: TempDir,
 }
 
 /// The result of a command.
-pub(super) struct Ran {
-    pub(super) code: i32,
+pub(crate) struct Ran {
+    pub(crate) code: i32,
     /// Standard output as JSON; null if it is none.
-    pub(super) json: Json,
+    pub(crate) json: Json,
     /// Standard output and error.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl Move {
     /// `None` if the test is skipped, or has run in a network of its own. Call it before starting any other server.
-    pub(super) async fn start() -> Option<Self> {
+    pub(crate) async fn start() -> Option<Self> {
+        Self::start_with(|_, _| {}).await
+    }
+
+    /// `prepare` can change the cluster and Vault's configuration before they start.
+    pub(crate) async fn start_with(prepare: impl FnOnce(&mut Cluster, &mut Json)) -> Option<Self> {
         let vault = client_program("HOLDFAST_VAULT")?.join("vault");
         if !is_isolated() {
             return None;
@@ -46,7 +51,7 @@ impl Move {
         let home = TempDir::new().expect("a directory");
         let (port, peers) = (free_port(), free_port());
         let address = format!("http://127.0.0.1:{port}");
-        let config = json!({
+        let mut config = json!({
             "disable_mlock": true,
             "raw_storage_endpoint": true,
             "api_addr": address,
@@ -58,11 +63,14 @@ impl Move {
                 "tls_disable": true,
             } },
         });
+        let mut cluster = Cluster::configured(1);
+        prepare(&mut cluster, &mut config);
         std::fs::write(home.path().join("vault.json"), config.to_string()).expect("a file");
         let mut command = program(&vault, home.path());
         command.args(["server", "-config=vault.json"]).stdout(Stdio::null());
         let process = Process::start(command, &home.path().join("log"));
-        let (cluster, (root_token, shares)) = tokio::join!(Cluster::ready(1), initialize(&address));
+        let (cluster, (root_token, shares)) =
+            tokio::join!(cluster.made_ready(), initialize(&address));
         Some(Self {
             old: Http::new(&address).with_token(&root_token),
             new: cluster.root(1),
@@ -77,12 +85,12 @@ impl Move {
     }
 
     /// Writes to Vault, which must succeed, and returns the body of the response.
-    pub(super) async fn write(&self, path: &str, body: Json) -> Json {
+    pub(crate) async fn write(&self, path: &str, body: Json) -> Json {
         self.old.write(path, body).await
     }
 
     /// Saves a snapshot of Vault, and returns its path.
-    pub(super) fn snapshot(&self) -> String {
+    pub(crate) fn snapshot(&self) -> String {
         let file = self.home.path().join("vault.snap");
         let mut save = program(&self.program, self.home.path());
         save.args(["operator", "raft", "snapshot", "save"]).arg(&file);
@@ -92,7 +100,7 @@ impl Move {
     }
 
     /// Starts `holdfast migrate ARGS --json`.
-    pub(super) fn spawn(&self, args: &[&str], stdin: &str) -> Child {
+    pub(crate) fn spawn(&self, args: &[&str], stdin: &str) -> Child {
         let mut command = self.cluster.cli(1);
         command.arg("migrate").args(args).arg("--json").env("VAULT_TOKEN", &self.root_token);
         // A command that refuses the file does not read the shares.
@@ -100,7 +108,7 @@ impl Move {
     }
 
     /// Runs that command, which must print neither a share nor the word `canary`.
-    pub(super) fn run(&self, args: &[&str], stdin: &str) -> Ran {
+    pub(crate) fn run(&self, args: &[&str], stdin: &str) -> Ran {
         let child = self.spawn(args, stdin);
         let done = child.wait_with_output().expect("holdfast");
         let text =
@@ -115,7 +123,7 @@ impl Move {
     }
 
     /// Migrates a new snapshot, checks the exit code, and returns the report.
-    pub(super) fn migrate(&self, flags: &[&str], code: i32) -> Json {
+    pub(crate) fn migrate(&self, flags: &[&str], code: i32) -> Json {
         let file = self.snapshot();
         let ran = self.run(&[&[file.as_str()], flags].concat(), &self.shares[..2].join("\n"));
         assert_eq!(ran.code, code, "{}", ran.text);
@@ -123,7 +131,7 @@ impl Move {
     }
 
     /// Checks that both servers return the same data for a path, apart from some fields.
-    pub(super) async fn same(&self, path: &str, except: &[&str]) {
+    pub(crate) async fn same(&self, path: &str, except: &[&str]) {
         let mut old = self.old.data(path).await;
         let new = self.new.data(path).await;
         let fields = old.as_object_mut().expect("data");

@@ -123,6 +123,43 @@ async fn seal_and_restore_end_the_process_and_a_pause_starts_none() {
 }
 
 #[tokio::test]
+async fn continuous_backup_brings_back_a_mount_with_its_records_and_leases() {
+    let Some(mut bed) = PluginBed::around(Cluster::configured(1)) else {
+        return;
+    };
+    let archive = bed.cluster.dir().join("archive");
+    bed.cluster.share_snapshot_directory(&archive);
+    bed.cluster = bed.cluster.made_ready().await;
+    bed.cluster.back_up_continuously(json!({})).await.unwrap();
+    // Only the log has all of this.
+    bed.register("secret", "probe", &[]).await.expect(204);
+    bed.mount("p").await;
+    bed.root().write("p/kv/a", json!({ "value": "archived" })).await;
+    let lease = bed.root().get("p/creds?ttl=1h").await.expect(200).body["lease_id"].take();
+    let uuid = bed.root().data("p/echo").await["uuid"].take();
+    bed.cluster.wait_for_archive(1).await.unwrap();
+    bed.cluster.node(1).kill();
+
+    let mut new = PluginBed::around(Cluster::configured(1)).unwrap();
+    new.cluster.start(1).await;
+    new.cluster.leader().await;
+    let archive = archive.display().to_string();
+    new.cluster.snapshot(&["restore", "--at=latest", "--yes", &archive]).await.unwrap();
+    new.cluster.unseal_restored(bed.cluster.keys.clone()).await.unwrap();
+    // Its plugins can change only its own directory.
+    new.register("secret", "probe", &[]).await.expect(204);
+    for file in std::fs::read_dir(bed.file("")).unwrap().flatten() {
+        std::fs::rename(file.path(), new.file("").join(file.file_name())).unwrap();
+    }
+    assert_eq!(new.count("account"), 1);
+    new.root().write("sys/outbound/resume", json!({})).await;
+    assert_eq!(new.root().data("p/kv/a").await["value"], "archived");
+    assert_eq!(new.root().data("p/echo").await["uuid"], uuid);
+    new.root().write("sys/leases/revoke", json!({ "lease_id": lease })).await;
+    new.wait_for("account", 0).await;
+}
+
+#[tokio::test]
 async fn mount_is_disabled_undeleted_moved_and_restored_as_a_paused_copy() {
     let Some(bed) = PluginBed::new(3).await else {
         return;

@@ -73,7 +73,17 @@ async fn login_gets_an_entity_and_is_renewed_by_the_plugin() {
     let wrapped =
         log_in(&node.with_header("X-Vault-Wrap-TTL", "60"), json!({})).await.expect(200).body;
     assert!(wrapped["auth"].is_null() && wrapped["wrap_info"]["wrapped_accessor"].is_string());
+    bed.assert_not_logged("canary");
+}
 
+#[tokio::test]
+async fn login_is_refused_if_it_is_forbidden_and_ends_with_its_mount() {
+    let Some(bed) = PluginBed::new(3).await else {
+        return;
+    };
+    let (node, root) = (enable(&bed).await, bed.root());
+    root.write_policy("readers", r#"path "p/echo" { capabilities = ["read"] }"#).await;
+    let auth = log_in(&node, json!({})).await.expect(200).body["auth"].take();
     for (more, status, words) in [
         (json!({ "policies": [" ROOT"] }), 502, "policy root"),
         (json!({ "policies": ["response-wrapping"] }), 502, "response-wrapping"),
@@ -96,8 +106,10 @@ async fn login_gets_an_entity_and_is_renewed_by_the_plugin() {
     .await;
     log_in(&node, json!({})).await.expect(403);
     let other = log_in(&node, json!({ "Alias": { "name": "bob" } })).await.expect(200).body;
+    let bob = node.with_token(text(&other["auth"]["client_token"]));
+    bob.get("p/echo").await.expect(200);
     root.delete("sys/auth/corp/door").await;
-    node.with_token(text(&other["auth"]["client_token"])).get("p/echo").await.expect(403);
+    bob.get("p/echo").await.expect(403);
     bed.assert_not_logged("canary");
 }
 

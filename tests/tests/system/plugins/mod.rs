@@ -4,6 +4,7 @@ pub(crate) mod crossings;
 mod database;
 mod faults;
 mod logins;
+mod migration;
 mod published;
 mod requests;
 
@@ -11,7 +12,6 @@ use holdfast_tests::{Cluster, Http, Response, client_program, eventually, printe
 use serde_json::{Value as Json, json};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The directory with all plugins.
 fn programs() -> Option<PathBuf> {
@@ -19,8 +19,7 @@ fn programs() -> Option<PathBuf> {
 }
 
 fn checksum(file: &Path) -> String {
-    let summed = Command::new("sha256sum").arg(file).output().expect("sha256sum runs").stdout;
-    String::from_utf8_lossy(&summed[..64]).into_owned()
+    holdfast_tests::plugin_checksum(file).expect("a plugin")
 }
 
 /// Gives node N these files in `pluginsN`, and lets its plugins change a directory of the cluster.

@@ -14,9 +14,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const KV: &str = "vault-plugin-secrets-kv";
-const LDAP: &str = "vault-plugin-secrets-openldap";
-const KERBEROS: &str = "vault-plugin-auth-kerberos";
+pub(super) const KV: &str = holdfast_tests::KV_PLUGIN;
+pub(super) const LDAP: &str = "vault-plugin-secrets-openldap";
+pub(super) const KERBEROS: &str = "vault-plugin-auth-kerberos";
 /// Members that differ between any two runs. Only their presence is compared.
 const RANDOM: &str = "request_id lease_id created_time updated_time deletion_time password last_password ttl \
     last_vault_rotation last_bind_password_rotation username distinguished_names client_token accessor entity_id mount_type actor client_id";
@@ -203,11 +203,24 @@ async fn terraform_registers_and_mounts_a_plugin() {
 }
 
 /// Whether a directory accepts a password. Holdfast's own LDAP auth method asks it.
-async fn binds(root: &Http, directory: &Directory, user: &str, password: &Json) -> bool {
+pub(super) async fn binds(root: &Http, directory: &Directory, user: &str, password: &Json) -> bool {
     let config = json!({ "url": directory.url, "userdn": "ou=people,dc=example", "userattr": "uid", "groupfilter": "" });
     root.write("auth/ldap/config", config).await;
     root.post(&format!("auth/ldap/login/{user}"), json!({ "password": password })).await.status
         == 200
+}
+
+pub(super) fn ldap_config(directory: &Directory) -> Json {
+    json!({ "url": directory.url, "binddn": "cn=manager,dc=example", "bindpass": "canary-manager", "userdn": "ou=people,dc=example" })
+}
+
+pub(super) fn ldap_role() -> Json {
+    let dn = "dn: uid={{.Username}},ou=people,dc=example";
+    json!({
+        "creation_ldif": format!("{dn}\nobjectClass: inetOrgPerson\ncn: a\nsn: b\nuserPassword: {{{{.Password}}}}"),
+        "deletion_ldif": format!("{dn}\nchangetype: delete"),
+        "username_template": "v{{random 12 | lowercase}}", "default_ttl": "10m", "max_ttl": "1h",
+    })
 }
 
 #[tokio::test]
@@ -224,14 +237,8 @@ async fn ldap_plugin_answers_as_in_vault_and_manages_accounts() {
         pair.cli(side, &format!("secrets enable -path=dir {LDAP}")).await;
     }
     pair.compare_lines("GET dir/config\nPOST dir/config {}\nGET dir/creds/none").await;
-    let config = |directory: &Directory| json!({ "url": directory.url, "binddn": "cn=manager,dc=example", "bindpass": "canary-manager", "userdn": "ou=people,dc=example" });
-    pair.compare("POST", "dir/config", directories.each_ref().map(config)).await;
-    let dn = "dn: uid={{.Username}},ou=people,dc=example";
-    let role = json!({
-        "creation_ldif": format!("{dn}\nobjectClass: inetOrgPerson\ncn: a\nsn: b\nuserPassword: {{{{.Password}}}}"),
-        "deletion_ldif": format!("{dn}\nchangetype: delete"),
-        "username_template": "v{{random 12 | lowercase}}", "default_ttl": "10m", "max_ttl": "1h",
-    });
+    pair.compare("POST", "dir/config", directories.each_ref().map(ldap_config)).await;
+    let role = ldap_role();
     let lines = format!(
         r#"
         POST dir/role/web {role}
@@ -270,7 +277,7 @@ async fn ldap_plugin_answers_as_in_vault_and_manages_accounts() {
 }
 
 /// A realm in which `alice` has a ticket. Returns its KDC, and the keytab of `HTTP/localhost`.
-async fn start_realm(dir: &Path) -> (Process, Vec<u8>) {
+pub(super) async fn start_realm(dir: &Path) -> (Process, Vec<u8>) {
     let (port, at) = (free_port(), dir.display());
     let config = format!(
         "[libdefaults]\ndefault_realm = EXAMPLE\ndns_lookup_kdc = false\ndns_canonicalize_hostname = false\nqualify_shortname = \"\"\n\
@@ -304,6 +311,25 @@ fn in_realm(dir: &Path, name: &str, arguments: &[&str]) -> Command {
     command
 }
 
+/// The bodies for `config` and `config/ldap`.
+pub(super) fn kerberos_config(keytab: &[u8], directory: &Directory) -> [Json; 2] {
+    let config = json!({ "keytab": STANDARD.encode(keytab), "service_account": "HTTP/localhost" });
+    let ldap = json!({
+        "url": directory.url, "binddn": "cn=search,dc=example", "bindpass": "canary-search", "userattr": "uid",
+        "userdn": "ou=people,dc=example", "groupdn": "ou=groups,dc=example", "token_ttl": "10m",
+    });
+    [config, ldap]
+}
+
+/// Logs `alice` in at `auth/krb`.
+pub(super) fn negotiate(dir: &Path, address: &str) -> Json {
+    let url = format!("{}/v1/auth/krb/login", address.replace("127.0.0.1", "localhost"));
+    let done =
+        in_realm(dir, "curl", &["-sS", "--negotiate", "-u", ":", "-X", "POST", &url]).output();
+    let done = done.expect("curl runs");
+    serde_json::from_slice(&done.stdout).unwrap_or_else(|_| panic!("{}", printed(&done)))
+}
+
 #[tokio::test]
 async fn kerberos_plugin_answers_as_in_vault_and_logs_in() {
     if programs().is_none() || client_program("HOLDFAST_VAULT").is_none() || !is_isolated() {
@@ -321,11 +347,7 @@ async fn kerberos_plugin_answers_as_in_vault_and_logs_in() {
             "-passthrough-request-headers=Authorization -allowed-response-headers=www-authenticate";
         pair.cli(side, &format!("auth enable -path=krb {headers} {KERBEROS}")).await;
     }
-    let config = json!({ "keytab": STANDARD.encode(keytab), "service_account": "HTTP/localhost" });
-    let ldap = json!({
-        "url": directory.url, "binddn": "cn=search,dc=example", "bindpass": "canary-search", "userattr": "uid",
-        "userdn": "ou=people,dc=example", "groupdn": "ou=groups,dc=example", "token_ttl": "10m",
-    });
+    let [config, ldap] = kerberos_config(&keytab, &directory);
     let lines = format!(
         r#"
         POST auth/krb/login {{}}
@@ -338,14 +360,7 @@ async fn kerberos_plugin_answers_as_in_vault_and_logs_in() {
         POST auth/krb/login {{}}"#
     );
     pair.compare_lines(&lines).await;
-    let logins = pair.sides().map(|(address, ..)| {
-        let url = format!("{}/v1/auth/krb/login", address.replace("127.0.0.1", "localhost"));
-        let done = in_realm(dir, "curl", &["-sS", "--negotiate", "-u", ":", "-X", "POST", &url])
-            .output()
-            .unwrap();
-        serde_json::from_slice::<Json>(&done.stdout)
-            .unwrap_or_else(|_| panic!("{}", printed(&done)))
-    });
+    let logins = pair.sides().map(|(address, ..)| negotiate(dir, &address));
     assert_eq!(logins[1]["auth"]["policies"], json!(["default", "operators"]), "{}", logins[1]);
     for member in ["policies", "metadata", "lease_duration", "renewable", "token_type", "orphan"] {
         assert_eq!(logins[0]["auth"][member], logins[1]["auth"][member], "{member}");
