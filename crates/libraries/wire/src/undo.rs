@@ -148,6 +148,7 @@ pub enum RecordTopic {
     Certificates,
     TotpKeys,
     Secrets,
+    PluginRecords,
     StaticRoles,
     Settings,
     /// Indexes and statistics, which are not reported.
@@ -187,6 +188,7 @@ impl fmt::Display for RestoreDifference {
             RecordTopic::Certificates => "records of issued certificates",
             RecordTopic::TotpKeys => "TOTP keys",
             RecordTopic::Secrets => "KV secrets",
+            RecordTopic::PluginRecords => "records of plugins",
             RecordTopic::StaticRoles => "static roles and library accounts",
             RecordTopic::Settings | RecordTopic::Bookkeeping => "other roles and settings",
         };

@@ -63,6 +63,8 @@ pub struct Mount<'a> {
     pub kind: &'a str,
     /// Its accessor.
     pub accessor: &'a str,
+    /// Its external plugin.
+    pub plugin: Option<&'a holdfast_contract::MountPlugin>,
     /// Its routes.
     pub routes: &'static [&'static [Route]],
     /// Request parameters that are not hashed, from the mount setting `audit_non_hmac_request_keys`.
@@ -103,8 +105,16 @@ impl Record {
         };
         shown_mount.add_safe("mount_class", class);
         let mut request = shown_mount.clone();
-        request.add_safe("mount_running_version", version);
-        shown_mount.add_safe("mount_running_plugin_version", version);
+        if let Some(plugin) = mount.plugin {
+            request.add_present("mount_running_version", &plugin.version);
+            shown_mount.add_present("mount_running_plugin_version", &plugin.version);
+            for members in [&mut request, &mut shown_mount] {
+                members.add_present("mount_running_sha256", &plugin.sha256);
+            }
+        } else {
+            request.add_safe("mount_running_version", version);
+            shown_mount.add_safe("mount_running_plugin_version", version);
+        }
         request.add_present("id", subject.id);
         request.add_safe("operation", operation(subject));
         let auth = add_caller(&mut request, subject, hasher);

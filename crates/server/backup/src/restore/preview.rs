@@ -160,6 +160,7 @@ impl Differences {
                 RecordTopic::Leases
                 | RecordTopic::Credentials
                 | RecordTopic::Secrets
+                | RecordTopic::PluginRecords
                 | RecordTopic::Mfa
                 | RecordTopic::Settings => None,
                 RecordTopic::Revocations => components.last().cloned(),

@@ -219,6 +219,7 @@ impl NodeService {
             path: &mount.path,
             kind: &mount.kind,
             accessor: &mount.accessor,
+            plugin: mount.plugin.as_deref(),
             routes: mount.kind(self.kinds()).map_or(&[], |kind| kind.routes),
             plain_request: &mount.audit_non_hmac_request_keys,
             plain_response: &mount.audit_non_hmac_response_keys,

@@ -67,7 +67,7 @@ impl<'a> PartialRestore<'a> {
         let namespace = self.session.full_path("");
         let flag = self.session.namespace_flag();
         let relative = path.strip_prefix(&namespace).unwrap_or(&path).trim_end_matches('/');
-        out.line(&format!("Restored {what}\nIt has no leases, quotas or sync associations, and is paused: it runs no job, changes no external system, accepts no one-time code and signs no certificate. KV and transit serve requests all the same.\nTo resume it: holdfast operator resume --mount {relative}{flag}"))
+        out.line(&format!("Restored {what}\nIt has no leases, quotas or sync associations, and is paused: it runs no job, changes no external system, accepts no one-time code and signs no certificate. KV and transit serve requests all the same, but an external plugin does not run.\nTo resume it: holdfast operator resume --mount {relative}{flag}"))
     }
 
     async fn copy(&self, mount: &str, snapshot: &mut String) -> Result<MountRestore, Failure> {
