@@ -64,6 +64,8 @@ pub struct Client {
     pub inline_auth: InlineAuth,
     /// The client gets only the status and the headers of the response: the method is HEAD.
     pub is_head: bool,
+    /// The client has sent the path in another Unicode form than NFC.
+    pub has_unnormalized_path: bool,
     /// The client wants the help text of an external plugin for the path.
     pub wants_help: bool,
     /// For gRPC's `KvV2` service: this many components at the start of the path must name a KV version 2 mount.

@@ -93,6 +93,7 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
         upload: None,
         inline_auth: InlineAuth::No,
         is_head: false,
+        has_unnormalized_path: false,
         wants_help: false,
         kv_v2_mount_components: None,
         waits: None,

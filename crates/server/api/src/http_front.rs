@@ -77,6 +77,7 @@ impl HttpFront {
         };
         incoming.query.extend(headers::basic(&parts.headers));
         incoming.client.is_head = parts.method == Method::HEAD;
+        incoming.client.has_unnormalized_path = verb::is_unnormalized(&parts.uri);
         incoming.client.wrap_ttl = headers::wrap_ttl(&parts.headers)?;
         let Action::Do(operation) = action else {
             let answer = Box::pin(help::answer(&self.dispatch, incoming, &origin)).await;

@@ -24,6 +24,12 @@ pub(crate) enum Action {
     Help,
 }
 
+/// Whether the path is in another Unicode form than NFC.
+pub(crate) fn is_unnormalized(uri: &Uri) -> bool {
+    let decoded = percent_decode_str(uri.path()).decode_utf8();
+    decoded.is_ok_and(|path| CanonPath::normalise(&path) != path)
+}
+
 /// Reads a request line.
 ///
 /// # Errors

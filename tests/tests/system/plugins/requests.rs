@@ -1,6 +1,7 @@
 //! Requests to the mount of a plugin, and what applies to them as to any route.
 
 use super::{PluginBed, assert_says, text, wait_for_exit};
+use futures::future::join_all;
 use holdfast_tests::eventually;
 use serde_json::{Value as Json, json};
 use std::fs;
@@ -146,6 +147,8 @@ async fn policies_and_audit_apply_as_to_any_route() {
     let logs = files.iter().filter(|file| file.ends_with("audit.log"));
     let log: String = logs.map(|file| fs::read_to_string(file).unwrap()).collect();
     assert!(!log.contains("canary"));
+    let of_plugin = log.lines().find(|line| line.contains(r#""path":"p/kv/new""#)).unwrap();
+    assert!(of_plugin.contains(&bed.sha256) && !of_plugin.contains("builtin"), "{of_plugin}");
     let records = log.lines().map(|line| serde_json::from_str::<Json>(line).unwrap());
     let of_new = records
         .filter(|record| record["request"]["path"] == "p/kv/new" && record["type"] == "request");
@@ -161,6 +164,32 @@ async fn policies_and_audit_apply_as_to_any_route() {
         json!([["create", "probe", true], ["update", "probe", false]])
     );
     bed.assert_not_logged("canary");
+}
+
+#[tokio::test]
+async fn client_that_may_only_create_overwrites_nothing() {
+    let Some(bed) = PluginBed::new(3).await else {
+        return;
+    };
+    let root = bed.root();
+    root.write_policy("once", r#"path "p/kv/*" { capabilities = ["create"] }"#).await;
+    let token = root.create_token(json!({ "policies": "once" })).await;
+    for round in 0..5 {
+        let write = async |token: &str, name: &str, number: usize| {
+            let node = bed.cluster.http(number % 3 + 1).with_token(token);
+            let body = json!({ "value": format!("{number}") });
+            (node.post(&format!("p/kv/{name}{round}"), body).await.status, number)
+        };
+        let mut done = join_all((0..12).map(|number| write(&token, "a", number))).await;
+        done.retain(|(status, _)| ![403, 503].contains(&status.as_u16()));
+        let [(_, winner)] = done[..] else { panic!("{done:?}") };
+        assert_eq!(root.data(&format!("p/kv/a{round}")).await["value"], format!("{winner}"));
+        let token = &bed.cluster.keys.root_token;
+        let done = join_all((0..12).map(|number| write(token, "b", number))).await;
+        assert!(done.iter().all(|(status, _)| *status == 200), "{done:?}");
+    }
+    root.write("p/kv/%C3%B6", json!({ "value": "a" })).await;
+    assert_says(root.get("p/kv/o%CC%88").await, 400, "NFC");
 }
 
 #[tokio::test]
@@ -237,10 +266,7 @@ async fn leases_are_renewed_revoked_once_and_expire() {
     );
     fs::remove_file(bed.file("refuse")).unwrap();
     let nodes = [1, 2, 3].map(|id| bed.cluster.root(id));
-    futures::future::join_all(
-        nodes.iter().map(|node| node.write("sys/leases/revoke", lease.clone())),
-    )
-    .await;
+    join_all(nodes.iter().map(|node| node.write("sys/leases/revoke", lease.clone()))).await;
     assert_eq!(bed.count("account"), 0);
 
     let wrapped = node.with_header("X-Vault-Wrap-TTL", "60").get("p/creds").await.expect(200);

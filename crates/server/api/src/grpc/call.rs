@@ -109,6 +109,7 @@ fn incoming(caller: &Caller, call: Call) -> Result<Incoming, Refusal> {
         body: call.body,
         query: call.query,
         client: Client {
+            has_unnormalized_path: CanonPath::normalise(&call.path) != call.path,
             kv_v2_mount_components: call.kv_v2_mount_components,
             ..headers::client(caller.headers.clone(), &caller.origin)
         },

@@ -37,8 +37,13 @@ pub struct PluginCall {
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub enum CallPurpose {
-    /// A client's request, and the guard under which it was admitted.
-    Request(PluginGuard),
+    /// A client's request.
+    Request {
+        /// The guard under which it was admitted.
+        guard: PluginGuard,
+        /// Whether the client may also write a target that exists.
+        may_update: bool,
+    },
     /// Whether the target of a write exists.
     Existence,
     /// The revocation of the lease with this path.

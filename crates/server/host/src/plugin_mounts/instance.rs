@@ -9,10 +9,10 @@ use holdfast_contract::MountPlugin;
 use holdfast_proto::backendplugin::{BackendRequest, RequestReply};
 use parking_lot::Mutex;
 use prost::Message as _;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, RwLock, Semaphore, watch};
 use tokio::time::timeout;
 
 /// Maximum number of calls that run in the process of a plugin.
@@ -30,6 +30,8 @@ pub(super) struct MountProcess {
     /// Set when it takes no more calls.
     pub(super) is_retired: watch::Sender<bool>,
     running: Arc<Semaphore>,
+    /// The paths at which requests create something.
+    creations: Mutex<BTreeMap<String, Arc<RwLock<()>>>>,
     /// A client's node and the leader can revoke a lease at the same time, and many plugins fail the second revocation.
     revocations: Mutex<VecDeque<(String, Arc<OnceCell<()>>)>>,
 }
@@ -48,6 +50,7 @@ impl MountProcess {
             host,
             is_retired: watch::Sender::new(false),
             running: Arc::new(Semaphore::new(RUNNING_MAX as usize)),
+            creations: Mutex::default(),
             revocations: Mutex::default(),
         }
     }
@@ -90,12 +93,15 @@ impl MountProcess {
         let request = BackendRequest::decode(&*call.request).map_err(CallFault::busy)?;
         let mut answer = CallAnswer::default();
         answer.reply = match call.purpose {
-            CallPurpose::Request(guard) if guard != self.plugin.guard(&request.path) => {
+            CallPurpose::Request { guard, .. } if guard != self.plugin.guard(&request.path) => {
                 return Err(CallFault::busy(
                     "the plugin has changed what this path requires; try again",
                 ));
             }
-            CallPurpose::Request(_) => self.serve(request, &mut answer).await?.encode_to_vec(),
+            CallPurpose::Request { may_update, .. } if request.operation == "create" => {
+                self.create(request, may_update, &mut answer).await?.encode_to_vec()
+            }
+            CallPurpose::Request { .. } => self.serve(request, &mut answer).await?.encode_to_vec(),
             CallPurpose::Existence => {
                 let reply = self.backend.exists(request).await;
                 reply.map_err(|fault| self.failed(&fault))?.encode_to_vec()
@@ -111,6 +117,35 @@ impl MountProcess {
 
     async fn handle(&self, request: BackendRequest) -> Result<RequestReply, CallFault> {
         self.backend.handle(request).await.map_err(|fault| self.failed(&fault))
+    }
+
+    /// Another request may have created the target since the check for its existence. So a client that must not overwrite it
+    /// waits for the other creations at its path, and checks again.
+    async fn create(
+        &self,
+        request: BackendRequest,
+        may_update: bool,
+        answer: &mut CallAnswer,
+    ) -> Result<RequestReply, CallFault> {
+        let lock = {
+            let mut creations = self.creations.lock();
+            creations.retain(|_, lock| Arc::strong_count(lock) > 1);
+            // Many plugins ignore case in names.
+            Arc::clone(creations.entry(request.path.to_lowercase()).or_default())
+        };
+        if may_update {
+            let _shared = lock.read().await;
+            return self.serve(request, answer).await;
+        }
+        let _exclusive = lock.write().await;
+        let found = self.backend.exists(request.clone()).await;
+        let found = found.map_err(|fault| self.failed(&fault).without_effect())?;
+        if found.exists || found.err.is_some() {
+            return Err(CallFault::busy(
+                "another request has just written to this path; try again",
+            ));
+        }
+        self.serve(request, answer).await
     }
 
     /// Commits the secret in a reply as a pending lease before anybody sees it, so that it is revoked unless a client gets it.

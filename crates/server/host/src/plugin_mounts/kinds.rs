@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub static KINDS: &[&Kind] = &[
-    &kind(Class::Secret).topics(&[(storage::DATA, RecordTopic::Secrets)]),
+    &kind(Class::Secret).topics(&[(storage::DATA, RecordTopic::PluginRecords)]),
     &kind(Class::Auth).topics(&[]).renew_login(logins::renew).without_lockout(),
 ];
 
@@ -168,8 +168,12 @@ fn headers(ctx: &Context<'_>) -> BTreeMap<String, Texts> {
     passed
 }
 
-/// Policies cannot know whether a plugin takes `a/` for `a` or for a directory.
-fn check_slash(call: &Call) -> Result<(), Refusal> {
+fn check_path(client: &Client, call: &Call) -> Result<(), Refusal> {
+    // A plugin would get the normalized path, and miss what it has stored in Vault under this one.
+    if client.has_unnormalized_path {
+        return Err(Refusal::Invalid("the path of a plugin must be in Unicode NFC".to_owned()));
+    }
+    // Policies cannot know whether a plugin takes `a/` for `a` or for a directory.
     if call.operation != Operation::List
         && call.path.is_directory()
         && !call.path.as_str().is_empty()
@@ -183,7 +187,7 @@ fn check_slash(call: &Call) -> Result<(), Refusal> {
 
 /// Only `create` needs a plugin that has such a check. It is asked once, so policies and the plugin see the same operation.
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    check_slash(call)?;
+    check_path(ctx.client, call)?;
     let request = client_request(ctx, call, "create")?;
     let reply: ExistenceReply = calls::look_up::<false, _>(ctx, CallPurpose::Existence, &request)?;
     match &reply.err {
@@ -195,7 +199,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 }
 
 fn forward(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    check_slash(call)?;
+    check_path(ctx.client, call)?;
     let operation = match call.operation {
         Operation::Read if ctx.client.is_head => "header",
         Operation::Read => "read",

@@ -29,6 +29,8 @@ const ROOT: NamespaceId = NamespaceId::ROOT;
 pub(crate) struct AdmittedCall {
     pub(crate) mount: Arc<MountEntry>,
     pub(crate) guard: PluginGuard,
+    /// Whether policies would also have allowed it if its target existed.
+    pub(crate) may_update: bool,
     pub(crate) caller: Option<Arc<Caller>>,
     /// The uses of the token can run out during the call, which does not take back the one that this request has.
     pub(crate) has_limited_uses: bool,
@@ -44,7 +46,8 @@ pub(crate) async fn call(
     request: &Request,
     mut admitted: AdmittedCall,
 ) -> Result<(Reply, u64), Refusal> {
-    let (mount, purpose) = (admitted.mount.id, CallPurpose::Request(admitted.guard));
+    let mount = admitted.mount.id;
+    let purpose = CallPurpose::Request { guard: admitted.guard, may_update: admitted.may_update };
     let call = PluginCall { mount, purpose, request: std::mem::take(&mut admitted.request) };
     let writes = request.operation.usual_effect() == Effect::Write;
     let answered = match core.plugin_turn(mount, &request.client).await {

@@ -130,7 +130,11 @@ fn denial(
     }
 }
 
-fn full_path(mount: &str, call: &Call, is_directory: bool) -> Result<CanonPath, Refusal> {
+pub(super) fn full_path(
+    mount: &str,
+    call: &Call,
+    is_directory: bool,
+) -> Result<CanonPath, Refusal> {
     match CanonPath::parse(format!("{mount}{}", call.path).trim_end_matches('/')) {
         Ok(path) if is_directory => Ok(path.into_directory()),
         parsed => parsed.map_err(|why| Refusal::Invalid(why.to_string())),

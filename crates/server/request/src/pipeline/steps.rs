@@ -8,6 +8,7 @@ pub(super) use crate::features::leases::ids::follow_move;
 pub(super) use crate::features::plugins::AdmittedCall;
 pub(super) use crate::features::quotas::RateState;
 
+use super::authorize::full_path;
 use super::evaluate::{Evaluated, Next, Seen};
 use crate::background::read_times::ReadTimes;
 use crate::features::idempotency::{self, KeyedEvaluation, Prepared, Sequel};
@@ -16,7 +17,7 @@ use crate::features::{
     wrapping,
 };
 use crate::service::NodeService;
-use holdfast_access::{Acl, ControlGroup, tokens};
+use holdfast_access::{Acl, Capability, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
     Call, Effect, Fields, FollowUp, Guard, Kind, Matched, MountEntry, Operation, PluginGuard,
@@ -104,7 +105,7 @@ pub(super) fn after_handler(
     {
         login::add_identity(auth, identity);
     }
-    let next = follow_up(ctx, seen, route, call, &mut reply)?;
+    let next = follow_up(ctx, seen, acl, route, call, &mut reply)?;
     let is_pending = matches!(next, Next::CreateLease(_));
     // What a plugin returns is not known yet, and any of its reads can give a secret.
     let reads_plugin = matches!(next, Next::CallPlugin(_)) && call.operation == Operation::Read;
@@ -127,6 +128,7 @@ pub(super) fn after_handler(
 fn follow_up(
     ctx: &mut SysContext<'_>,
     seen: &Seen<'_>,
+    acl: &Acl,
     route: &Route,
     call: &Call,
     reply: &mut Reply,
@@ -147,6 +149,8 @@ fn follow_up(
         Some(FollowUp::CallPlugin(request)) => Next::CallPlugin(Box::new(AdmittedCall {
             mount: seen.mount.clone().ok_or(Refusal::Internal("call without a mount"))?,
             guard: PluginGuard::of(route.guard),
+            may_update: !route.guard.needs_policy()
+                || acl.allows(&full_path(&ctx.mount.path, call, false)?, Capability::Update),
             caller: seen.caller.clone(),
             has_limited_uses: ctx.caller.is_some_and(|caller| caller.last_use)
                 || seen.token.as_ref().is_some_and(|token| token.num_uses > 0),
