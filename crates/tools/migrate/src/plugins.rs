@@ -11,6 +11,7 @@ use data_encoding::BASE64;
 use holdfast_proto::backendplugin::{
     BackendAuth, BackendRequest, EntityAlias, LeaseOptions, Number,
 };
+use holdfast_types::CanonPath;
 use prost::Message as _;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -82,6 +83,9 @@ pub(crate) fn add_to_mount(mount: &Mount<'_>, data: &mut Json) -> Result<(), Err
 
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     for key in mount.view.names("") {
+        if CanonPath::normalise(key) != key {
+            out.omit(key, "it moves, but no request can name it, because its name is not in Unicode NFC; rename it in Vault");
+        }
         out.attempt_restriction(key, |out| {
             let value = BASE64.encode(&mount.view.verbatim(key)?.unwrap_or_default());
             out.import("records of plugins", "plugin value", key, json!({ "base64": value }))

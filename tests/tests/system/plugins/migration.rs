@@ -196,3 +196,38 @@ async fn auth_plugin_renews_the_tokens_of_vault_and_sees_each_run() {
     m.migrate(&["--overwrite"], 0);
     m.new.get("sys/auth/door").await.expect(200);
 }
+
+#[tokio::test]
+async fn run_names_what_clients_can_no_longer_reach() {
+    let Some(m) = start(&["backend"]).await else {
+        return;
+    };
+    let body = json!({ "command": "backend", "sha256": checksum(&programs().unwrap().join("backend")), "args": door_args(&m) });
+    m.new.write("sys/plugins/catalog/auth/door", body).await;
+    let methods = [("door", "kv/own", "value"), ("userpass", "users/own", "password")];
+    for (kind, ..) in methods {
+        m.write(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
+    }
+    m.migrate(&[], 0);
+    for (kind, path, field) in methods {
+        m.new.write(&format!("auth/{kind}/{path}"), json!({ field: "canary" })).await;
+        m.old.delete(&format!("sys/auth/{kind}")).await.expect(204);
+    }
+    m.write("sys/auth/door", json!({ "type": "door" })).await;
+    m.write("auth/door/kv/o%CC%88", json!({ "value": "a" })).await;
+    let report = m.migrate(&[], 4);
+    assert!(text(&report["omitted"][0]["why"]).contains("NFC"), "{report}");
+    assert_eq!(report["notes"].to_string().matches("in a deleted mount").count(), 2, "{report}");
+    m.run(&["finish", "--force"], "");
+    for (kind, path, _) in methods {
+        m.new.get(&format!("auth/{kind}/{path}")).await.expect(404);
+        let undelete = m
+            .cluster
+            .cli(1)
+            .args(["auth", "undelete", kind, "--to", &format!("old-{kind}")])
+            .output()
+            .unwrap();
+        assert!(undelete.status.success(), "{}", printed(&undelete));
+        m.new.get(&format!("auth/old-{kind}/{path}")).await.expect(200);
+    }
+}

@@ -235,7 +235,7 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
             let text = "differs from the type or version of the mount at this path, or that is another mount of the plugin; move or disable that mount";
             return Err(Refusal::field("type", text));
         }
-        removal::begin(ctx.txn, ctx.namespace, &old)?;
+        take_away(ctx, &old)?;
         mounts::add_in_place(ctx.txn, ctx.namespace, &entry)?;
     } else {
         mounts::add(ctx.txn, ctx.namespace, &entry)?;
@@ -260,6 +260,16 @@ fn replace(ctx: &mut SysContext<'_>, old: &MountEntry, new: &MountEntry) -> Resu
     Ok(mounts::replace(ctx.txn, ctx.namespace, new)?)
 }
 
+/// An auth method goes even if clients have used it here, so it is retained with what they have written.
+fn take_away(ctx: &mut SysContext<'_>, entry: &MountEntry) -> Result<(), Refusal> {
+    if entry.is_auth() && ctx.txn.contains(&migration::own_data_name(entry.id))? {
+        retained_mounts::disable(ctx.txn, ctx.namespace, entry)?;
+    } else {
+        removal::begin(ctx.txn, ctx.namespace, entry)?;
+    }
+    Ok(())
+}
+
 /// The leader revokes the leases and deletes the data. It must not find the aliases: if the source has moved the mount,
 /// the accessor comes back at another path, and otherwise the migration removes them.
 fn remove_mount(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
@@ -268,7 +278,7 @@ fn remove_mount(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
             mounts::unmark_imported(ctx.txn, ctx.namespace, &entry.accessor)?;
             let anonymous =
                 MountEntry { accessor: entry.id.to_string(), ..MountEntry::clone(&entry) };
-            Ok(removal::begin(ctx.txn, ctx.namespace, &anonymous).map(drop)?)
+            take_away(ctx, &anonymous)
         }
         _ => Ok(()),
     }

@@ -18,9 +18,9 @@ pub(super) fn asked_version(call: &Call) -> &str {
         .unwrap_or_default()
 }
 
-fn unknown_version(name: &str) -> Refusal {
+fn unknown_version(name: &str, version: &str) -> Refusal {
     let text = format!(
-        "plugin not found in the catalog; `holdfast plugin list` shows the versions of {name}"
+        "plugin not found in the catalog: {name} {version}; `holdfast plugin list` shows the registered versions"
     );
     Refusal::field(VERSION, &text)
 }
@@ -36,7 +36,7 @@ pub(super) fn new_entry(
     let of = PluginType::of_mount(is_auth);
     let Some(program) = plugin_catalog::choose(ctx, of, name, version)? else {
         if plugin_catalog::choose(ctx, of, name, "")?.is_some() {
-            return Err(unknown_version(name));
+            return Err(unknown_version(name, version));
         }
         let class = if is_auth { Class::Auth } else { Class::Secret };
         let other = PluginType::of_mount(!is_auth);
@@ -75,7 +75,7 @@ fn program_of(
 ) -> Result<Program, Refusal> {
     let found =
         plugin_catalog::find(ctx, PluginType::of_mount(entry.is_auth()), &entry.kind, version)?;
-    found.ok_or_else(|| unknown_version(&entry.kind))
+    found.ok_or_else(|| unknown_version(&entry.kind, version))
 }
 
 fn restart(

@@ -24,7 +24,7 @@ pub(crate) fn data(mount: &Mount<'_>, lease: &Json) -> Result<Option<Json>, Erro
         "rabbitmq" => rabbitmq::lease(internal, lease).map(Some),
         "ssh" => ssh::lease_data(mount, lease),
         kind => Err(Error::Record(format!(
-            "Holdfast cannot revoke the leases of a mount of the type {kind:?}; revoke them in Vault"
+            "Holdfast cannot revoke the leases of a mount of the type {kind:?}; move the mount to a plugin, or revoke them in Vault"
         ))),
     }
 }

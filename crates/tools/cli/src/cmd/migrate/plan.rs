@@ -24,6 +24,7 @@ const ITEM_BYTES_MAX: usize = 8 * 1024 * 1024;
 const COLLISION: &str = "another record or a policy has this name in another case or Unicode form, which is the same name in Holdfast; rename or delete one in Vault";
 const DIFFERS: &str =
     "it was changed or deleted in Holdfast, and stays so; --overwrite restores Vault's version";
+const RETAINED: &str = "Vault has moved or disabled it, but clients have used it in Holdfast; their tokens are revoked, and what they wrote stays in a deleted mount: see `holdfast auth list --deleted`";
 
 type IdHash = [u8; 16];
 
@@ -89,7 +90,7 @@ impl Plan {
             let page = data_of(&retried(session, request).await?);
             let (entries, next) = ledger_page(&page)
                 .ok_or_else(|| Failure::local("the server's ledger has an unknown form"))?;
-            for known in entries {
+            for mut known in entries {
                 let differs = known.differs == Some(true);
                 let id = Id {
                     namespace: known.namespace,
@@ -103,9 +104,14 @@ impl Plan {
                 let is_written = id.import == "policy" && known.digest == STAND_IN && differs;
                 report.kept.extend(is_written.then(|| id.place() + &id.key));
                 // A mount must release its accessor before it can have another path.
+                let is_method = known.accessor.is_some() && id.key.starts_with("auth/");
                 let path = known.accessor.and_then(|accessor| self.mounts.get(&accessor));
                 let has_moved =
                     path.is_some_and(|path| Some(path) != id.described_mount().as_ref());
+                let goes = is_method && (has_moved || path.is_none());
+                if known.change.take_if(|_| goes).is_some() {
+                    report.notes.push(id.remark(&known.label, RETAINED));
+                }
                 match self.items.get_mut(&hash) {
                     Some(item) if item.refusal.is_none() && !has_moved => {
                         item.is_changed = overwrite || known.digest != hex::encode(item.digest);
