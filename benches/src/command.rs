@@ -104,6 +104,8 @@ enum Part {
     Team,
     /// The time in which three nodes form a cluster from a bootstrap folder.
     Forming,
+    /// Vault's KV plugin in Holdfast and in Vault, and failover with 20 of its mounts. Needs `HOLDFAST_PLUGINS`.
+    Plugins,
     /// With `--publish`, only rewrites the manual.
     Nothing,
 }
@@ -188,6 +190,7 @@ async fn measure(part: Part, args: &Args, results: &mut BenchResults) -> anyhow:
         Part::Migrate => migrate::measure(&args.vault, &args.migrate, results).await?,
         Part::Team => crate::team::measure(plan, results).await?,
         Part::Forming => crate::forming::measure(plan, results).await?,
+        Part::Plugins => crate::plugins::measure(plan, args.kills, results).await?,
         Part::Nothing => {}
     }
     Ok(())

@@ -107,7 +107,7 @@ pub(crate) async fn measure_read_leases(
 }
 
 /// Compares the first system with the others.
-async fn run_round<S: Store>(
+pub(crate) async fn run_round<S: Store>(
     systems: &mut [Loaded<S>],
     phase: Phase,
     round: u32,

@@ -19,6 +19,7 @@ mod kv;
 mod load;
 mod migrate;
 mod pages;
+mod plugins;
 mod programs;
 mod regions;
 mod report;

@@ -134,6 +134,7 @@ fn start_node(program: &Path, dir: &Path, number: usize) -> anyhow::Result<(Proc
         "api_addr": address,
         "cluster_addr": format!("https://{cluster}"),
         "disable_mlock": true,
+        "plugin_directory": std::env::var("HOLDFAST_PLUGINS").unwrap_or_default(),
     });
     std::fs::write(dir.join(format!("{name}.json")), config.to_string())?;
     let mut command = Command::new(program);
@@ -146,7 +147,7 @@ fn start_node(program: &Path, dir: &Path, number: usize) -> anyhow::Result<(Proc
 }
 
 /// Repeats a request until it succeeds.
-async fn when_ready(node: &Http, path: &str, body: Value) -> anyhow::Result<Value> {
+pub(crate) async fn when_ready(node: &Http, path: &str, body: Value) -> anyhow::Result<Value> {
     let send = || crate::access::post(node, path, body.clone());
     try_until(&format!("Vault to accept {path}"), STEP_TIME, send).await
 }

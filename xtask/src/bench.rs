@@ -33,7 +33,12 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
         }
     }
     let mut benches = Command::new(places.built("holdfast-benches", profile));
-    benches.args(args.rest()).current_dir(&places.root);
+    let args = args.rest();
+    if args.iter().any(|arg| arg.ends_with("plugins")) {
+        let mut progress = Progress::start(places, "building plugins".to_owned());
+        benches.env("HOLDFAST_PLUGINS", install(places, "plugins", &mut progress)?);
+    }
+    benches.args(args).current_dir(&places.root);
     benches.env("PATH", path);
     benches.env("HOLDFAST_BIN", places.built("holdfast", profile));
     exec(&mut benches)
