@@ -63,6 +63,7 @@ const SLOW: &[&str] = &[
 const INTEROP: &[&str] = &[
     "chaos --integration agent::",
     "chaos --integration azurite::",
+    "chaos --integration plugin::",
     "system chart::",
     "system generated_clients::",
     "system go_client::",
