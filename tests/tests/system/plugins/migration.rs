@@ -10,6 +10,8 @@ use holdfast_tests::{eventually, printed};
 use serde_json::{Value as Json, json};
 use std::fs;
 
+const TRUST: &str = "--trust-auth-plugins";
+
 /// Both servers have the files. Vault has the secrets plugins in its catalog, and `backend` as the auth plugin `door`.
 async fn start(names: &[&str]) -> Option<Move> {
     let programs = programs()?;
@@ -162,12 +164,18 @@ async fn auth_plugin_renews_the_tokens_of_vault_and_sees_each_run() {
     );
     m.new.delete("sys/auth/door").await.expect(204);
     m.new.write_policy("own", r#"path "a" { capabilities = ["read"] }"#).await;
+    let refused = m.run(&[&m.snapshot()], &m.shares[..2].join("\n"));
+    assert!(refused.code == 1 && refused.text.contains("own policies (own)"), "{}", refused.text);
+    m.new.get("auth/door/echo").await.expect(404);
     for value in [r#"{"a":[{"Policies":["Own"]}],"b":"canary"}"#, "canary OWN"] {
         m.write("auth/door/kv/group", json!({ "value": value })).await;
-        assert_eq!(m.migrate(&[], 4)["conflicts"][0]["what"], "sys/own (policies)");
+        assert_eq!(m.migrate(&[TRUST], 4)["conflicts"][0]["what"], "sys/own (policies)");
     }
     m.write("auth/door/kv/group", json!({ "value": r#"{"user":"own"}"# })).await;
-    assert_eq!(m.migrate(&[], 0)["notes"].to_string().matches("records of plugins").count(), 0);
+    assert_eq!(
+        m.migrate(&[TRUST], 0)["notes"].to_string().matches("records of plugins").count(),
+        0
+    );
     assert_eq!(m.new.data("auth/door/kv/a/b").await["value"], value);
     assert_eq!(m.new.data("auth/door/kv/x?key=a//é/").await["value"], value);
     let first = m.new.data("auth/door/echo").await;
@@ -178,14 +186,14 @@ async fn auth_plugin_renews_the_tokens_of_vault_and_sees_each_run() {
     assert_eq!(renewed, "in Vault+[readers]");
 
     m.write("auth/door/kv/a/b", json!({ "value": "2" })).await;
-    m.migrate(&[], 0);
+    m.migrate(&[TRUST], 0);
     assert_ne!(m.new.data("auth/door/echo").await["pid"], first["pid"]);
     assert_eq!(m.new.data("auth/door/kv/a/b").await["value"], "2");
 
     // The record may restrict any of the mount's users.
     m.write("auth/door/kv/a/b", json!({ "value": "3" })).await;
     m.new.write("auth/door/kv/a/b", json!({ "value": "4" })).await;
-    assert_eq!(m.migrate(&[], 4)["suspended"], json!(["auth/door/"]));
+    assert_eq!(m.migrate(&[TRUST], 4)["suspended"], json!(["auth/door/"]));
     m.new
         .with_token("")
         .post("auth/door/login", json!({ "response": { "Auth": auth } }))
@@ -193,7 +201,7 @@ async fn auth_plugin_renews_the_tokens_of_vault_and_sees_each_run() {
         .expect(403);
 
     m.new.delete("sys/plugins/catalog/auth/door").await;
-    m.migrate(&["--overwrite"], 0);
+    m.migrate(&[TRUST, "--overwrite"], 0);
     m.new.get("sys/auth/door").await.expect(200);
 }
 

@@ -61,6 +61,9 @@ pub(crate) struct Migrate {
     /// Let migrated records have Holdfast's policy of this name, unless --overwrite replaces it. Can be repeated.
     #[arg(long, value_name = "NAME")]
     keep_policy: Vec<String>,
+    /// Move auth plugins, although one could grant Holdfast's own policies by a name that it gets from another system.
+    #[arg(long)]
+    trust_auth_plugins: bool,
     /// Also move Vault's root tokens.
     #[arg(long)]
     root_tokens: bool,
@@ -111,8 +114,11 @@ impl Migrate {
     /// Refuses arguments that a subcommand would ignore. Runs it if it needs no server.
     pub(crate) fn run_offline(&self, out: Output) -> Result<Option<ExitCode>, Failure> {
         let has_files = self.file.is_some() || self.seal.is_some();
-        let has_flags =
-            self.dry_run || self.overwrite || self.root_tokens || !self.keep_policy.is_empty();
+        let has_flags = self.dry_run
+            || self.overwrite
+            || self.root_tokens
+            || self.trust_auth_plugins
+            || !self.keep_policy.is_empty();
         match &self.command {
             Some(_) if has_files || has_flags => {
                 Err(Failure::local("a snapshot and its flags cannot be used with a subcommand"))
@@ -135,7 +141,7 @@ impl Migrate {
     }
 
     async fn migrate(self, session: &Session) -> Result<ExitCode, Failure> {
-        let file = self.file.unwrap_or_default();
+        let file = self.file.clone().unwrap_or_default();
         // Key holders should not enter their keys for a cluster that is sealed or refuses the token.
         // A sealed cluster answers "Vault is sealed", which here reads as if it were the source.
         let hint = "This concerns the target, Holdfast. The token needs `sudo` on sys/migration and sys/migration/*.";
@@ -157,14 +163,14 @@ impl Migrate {
         // If the token may not read Holdfast's audit devices, those of the source stay in the report.
         let devices = session.get("sys/audit").await.unwrap_or_default();
         sender.report.note_existing_devices(&devices["data"]);
-        let (report, kept) = (&mut sender.report, &self.keep_policy);
-        report.kept.extend(kept.iter().cloned());
+        let report = &mut sender.report;
+        report.kept.extend(self.keep_policy.iter().cloned());
         let was_interrupted = status.last_run.as_deref() == Some("begun");
         let removals =
             plan.compare(session, &snapshot, self.overwrite, was_interrupted, report).await?;
         let mut exclusions = Vec::new();
         for (namespace, names) in &plan.policies {
-            exclusions.extend(names.check(session, namespace, self.overwrite, kept, report).await?);
+            exclusions.extend(names.check(session, namespace, &self, report).await?);
         }
         if !report.conflicts.is_empty() && !self.dry_run {
             report.stopped = true;

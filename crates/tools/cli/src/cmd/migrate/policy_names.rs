@@ -1,9 +1,11 @@
 //! Finds the policies that the snapshot's records name, but that would mean something else in Holdfast.
 
+use super::Migrate;
 use super::fallback::stand_in;
 use super::report::Report;
 use super::send::{Id, Line, retried};
 use crate::failure::Failure;
+use crate::output::one_line;
 use crate::response::data_of;
 use crate::session::Session;
 use base64::Engine as _;
@@ -29,6 +31,8 @@ pub(super) struct PolicyNames {
     named: BTreeMap<String, String>,
     /// The records of auth plugins that are not JSON, in lower case, each with its place. They can name any text in them.
     opaque: Vec<(String, String)>,
+    /// The first mount of an auth plugin. A plugin can also grant names that are in none of its records.
+    auth_plugin: Option<String>,
     /// The paths of rules that can match more in Holdfast.
     rules: BTreeSet<String>,
 }
@@ -40,6 +44,11 @@ impl PolicyNames {
             let texts = item.data["text"].as_str().unwrap_or_default().split('"');
             let rules = texts.filter(|text| !text.is_ascii() || text.starts_with(CREATE));
             self.rules.extend(rules.map(|rule| rule.replace('+', "*")));
+        } else if id.import == "mount"
+            && id.key.starts_with("auth/")
+            && item.data.get("backend_uuid").is_some()
+        {
+            self.auth_plugin = self.auth_plugin.take().or(id.described_mount());
         } else if id.mount.starts_with("auth/") && id.import == "plugin value" {
             let value = STANDARD.decode(item.data["base64"].as_str().unwrap_or_default());
             let (value, record) = (value.unwrap_or_default(), id.remark(item.label, "").what);
@@ -100,13 +109,12 @@ impl PolicyNames {
     }
 
     /// Reports a conflict for each policy of Holdfast that a migrated record would get. Returns the lines that keep the
-    /// others from batch tokens, which no snapshot shows.
+    /// others from batch tokens, which no snapshot shows. Fails if an auth plugin could grant one of the others.
     pub(super) async fn check(
         &self,
         session: &Session,
         namespace: &str,
-        overwrite: bool,
-        kept: &[String],
+        flags: &Migrate,
         report: &mut Report,
     ) -> Result<Vec<Line>, Failure> {
         let what = |name: &str| format!("{namespace}sys/{name} (policies)");
@@ -118,10 +126,10 @@ impl PolicyNames {
         }
         let request = |_| Request::get("sys/migration/policies").query("of", namespace);
         let own = data_of(&retried(session, request).await?);
-        let mut lines = Vec::new();
+        let (mut lines, mut unnamed) = (Vec::new(), Vec::new());
         for (name, is_yours) in own["policies"].as_object().into_iter().flatten() {
-            let may_replace = overwrite && is_yours == false;
-            if kept.contains(name) || may_replace && self.defined.contains(name) {
+            let may_replace = flags.overwrite && is_yours == false;
+            if flags.keep_policy.contains(name) || may_replace && self.defined.contains(name) {
                 continue;
             }
             let found = self.named.iter().find(|(glob, _)| may_match(&normal_name(glob), name));
@@ -134,6 +142,7 @@ impl PolicyNames {
                 );
                 report.conflicts.push(Remark { what: what(name), why });
             } else {
+                unnamed.push(name.as_str());
                 lines.push(stand_in(
                     namespace,
                     ["auth/token/", "batch exclusion", name],
@@ -141,7 +150,17 @@ impl PolicyNames {
                 ));
             }
         }
-        Ok(lines)
+        match &self.auth_plugin {
+            // Not a conflict, which would suspend the clients that earlier runs have moved.
+            Some(mount) if !unnamed.is_empty() && !flags.trust_auth_plugins => {
+                Err(Failure::local(one_line(&format!(
+                    "the plugin at {mount} could grant Holdfast's own policies ({}) by a name that it gets from another system, so nothing moves; \
+                     make sure that no auth plugin uses these names, and pass --trust-auth-plugins",
+                    unnamed.join(", ")
+                ))))
+            }
+            _ => Ok(lines),
+        }
     }
 }
 
